@@ -49,16 +49,16 @@ UNUSED_SETTINGS = (
 
 Reader = Callable[..., Any]
 TYPES: Mapping[Reader, str] = {
-    values.boolean: "bool",
-    values.duration: "duration",
-    values.mapping: "block",
-    values.networks: "list of CIDRs",
-    values.octal: "octal mode",
-    values.response_headers: "block",
-    values.size: "size",
-    values.text: "string",
-    values.texts: "list",
-    values.whole: "integer",
+    values.read_boolean: "bool",
+    values.read_duration: "duration",
+    values.read_mapping: "block",
+    values.read_networks: "list of CIDRs",
+    values.read_file_mode: "octal mode",
+    values.read_response_headers: "block",
+    values.read_size: "size",
+    values.read_string: "string",
+    values.read_strings: "list",
+    values.read_integer: "integer",
     schema.SCALARS["log_format"][1]: "`standard` or `json`",
     schema.SCALARS["log_level"][1]: "`trace`, `debug`, `info`, `warn` or `error`",
     schema.SCALARS["workers"][1]: f"`auto`, or 0 to {schema.WORKERS_MAX}",
@@ -141,7 +141,7 @@ def format_default(read: Reader, default: Any) -> str:
         return ""
     if isinstance(default, float):
         return "`" + re.sub(r"(?<=[hm])(0[ms])+$", "", format_duration(default)) + "`"
-    return f"`{default:o}`" if read is values.octal else f"`{str(default).lower()}`"
+    return f"`{default:o}`" if read is values.read_file_mode else f"`{str(default).lower()}`"
 
 
 def format_settings(kind: type, ignored: tuple[str, ...] = (), variables: Mapping[str, str] | None = None) -> str:
@@ -181,8 +181,8 @@ def build_configuration_page() -> Iterator[str]:
     )
     yield "## Top level"
     variables = {setting: name for name, setting in environment._SCALARS.items()}
-    yield format_settings(schema.ServerConfig, tuple(availability.SETTINGS), variables)
-    yield f"These blocks are also accepted without effect: {format_names(sorted(availability.BLOCKS))}."
+    yield format_settings(schema.ServerConfig, tuple(availability.IGNORED_SETTINGS), variables)
+    yield f"These blocks are also accepted without effect: {format_names(sorted(availability.IGNORED_BLOCKS))}."
     yield "## `listener`"
     addresses = " and ".join(f"`{address}` for `{kind}`" for kind, address in listener._DEFAULT_ADDRESSES.items())
     yield f"The default `address` is {addresses}."

@@ -10,7 +10,7 @@ from pathlib import Path
 from support.server import free_port
 
 from benchmarks.micro.case import Place, Work, case
-from strongroom_cluster.raft.certificates import issue, make_authority
+from strongroom_cluster.raft.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 
@@ -20,7 +20,7 @@ VALUE = os.urandom(1024)
 
 async def start(folder: Path) -> list[RaftStore]:
     """Three stores, the active one first."""
-    authority = make_authority(time.time())
+    authority = generate_ca(time.time())
     addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(3)}
     stores = []
     for name, address in addresses.items():
@@ -28,7 +28,7 @@ async def start(folder: Path) -> list[RaftStore]:
         store = open_raft_store(folder / name, settings)
         store.log.core.bootstrap(Members(addresses))
         await store.start()
-        await store.enter(issue(authority, name, time.time()))
+        await store.enter(issue_node_certificate(authority, name, time.time()))
         stores.append(store)
     while not any(store.log.is_active for store in stores):
         await asyncio.sleep(0.02)

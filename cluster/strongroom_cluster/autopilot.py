@@ -48,7 +48,7 @@ class PeerStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class Health:
+class NodeHealth:
     """A node's health and the time of its last change, in seconds of a monotonic clock."""
 
     is_healthy: bool
@@ -56,22 +56,22 @@ class Health:
 
 
 @dataclass(frozen=True, slots=True)
-class Promote:
+class PromoteLearner:
     """A decision to promote a learner to voter."""
 
     node_id: str
 
 
 @dataclass(frozen=True, slots=True)
-class Remove:
+class RemoveDeadNode:
     """A decision to remove a dead node."""
 
     node_id: str
 
 
-def assess(
-    peers: Iterable[PeerStatus], before: Mapping[str, Health], config: AutopilotConfig, last_index: int, now: float
-) -> dict[str, Health]:
+def assess_health(
+    peers: Iterable[PeerStatus], before: Mapping[str, NodeHealth], config: AutopilotConfig, last_index: int, now: float
+) -> dict[str, NodeHealth]:
     """Compute the health of every node. `last_index` is the active node's last index."""
     found = {}
     for peer in peers:
@@ -82,39 +82,41 @@ def assess(
         )
         known = before.get(peer.node_id)
         is_news = known is None or known.is_healthy is not is_healthy
-        found[peer.node_id] = Health(is_healthy, now if is_news or known is None else known.since)
+        found[peer.node_id] = NodeHealth(is_healthy, now if is_news or known is None else known.since)
     return found
 
 
-def decide(
-    peers: Iterable[PeerStatus], health: Mapping[str, Health], config: AutopilotConfig, now: float
-) -> Promote | Remove | None:
+def choose_membership_change(
+    peers: Iterable[PeerStatus], health: Mapping[str, NodeHealth], config: AutopilotConfig, now: float
+) -> PromoteLearner | RemoveDeadNode | None:
     """Return the next membership change, or None."""
     seen = sorted(peers, key=lambda peer: peer.node_id)
     for peer in seen:
         known = health[peer.node_id]
         is_stable = known.is_healthy and now - known.since >= config.stabilization_seconds
         if not peer.is_voter and peer.may_vote and is_stable:
-            return Promote(peer.node_id)
+            return PromoteLearner(peer.node_id)
     return _choose_dead_peer(seen, health, config) if config.cleanup_dead_servers else None
 
 
-def _choose_dead_peer(peers: list[PeerStatus], health: Mapping[str, Health], config: AutopilotConfig) -> Remove | None:
+def _choose_dead_peer(
+    peers: list[PeerStatus], health: Mapping[str, NodeHealth], config: AutopilotConfig
+) -> RemoveDeadNode | None:
     dead = [peer for peer in peers if not peer.is_leader and peer.silence_seconds > config.dead_server_seconds]
     for peer in dead:
         if not peer.is_voter:
-            return Remove(peer.node_id)
+            return RemoveDeadNode(peer.node_id)
     voters = [peer for peer in peers if peer.is_voter]
     dead_voters = [peer for peer in dead if peer.is_voter]
     healthy = sum(health[peer.node_id].is_healthy for peer in voters)
     # If too many voters look dead, they may be the real cluster and this node may be the partitioned one.
     is_safe = len(dead_voters) <= (len(voters) - 1) // 2 and healthy > len(voters) // 2
     if dead_voters and is_safe and len(voters) - 1 >= max(config.min_quorum, MIN_QUORUM_FOR_CLEANUP):
-        return Remove(dead_voters[0].node_id)
+        return RemoveDeadNode(dead_voters[0].node_id)
     return None
 
 
-def failure_tolerance(peers: Iterable[PeerStatus], health: Mapping[str, Health]) -> int:
+def compute_failure_tolerance(peers: Iterable[PeerStatus], health: Mapping[str, NodeHealth]) -> int:
     """Return how many more voters can fail before the quorum is lost."""
     voters = [peer for peer in peers if peer.is_voter]
     healthy = sum(health[peer.node_id].is_healthy for peer in voters)

@@ -11,15 +11,15 @@ import structlog
 
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.sync_speed import Pace
+from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_copy import Snapshot
-from strongroom_storage.errors import StoreDamaged
-from strongroom_storage.files import sync_folder
+from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
+from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("strongroom.checkpoint")
 
-PREFIX: Final = "checkpoint-"
+CHECKPOINT_PREFIX: Final = "checkpoint-"
 _DRAFT: Final = "new-checkpoint"
 
 # After a failed checkpoint, the first apply after this delay retries it. On a full disk an immediate retry would fail.
@@ -29,9 +29,9 @@ RETRY_SECONDS: Final = 30.0
 JOURNAL_BYTES_MIN: Final = 64 << 20
 
 
-def checkpoints(folder: Path) -> dict[int, Path]:
+def list_checkpoints(folder: Path) -> dict[int, Path]:
     """Return the checkpoints in a store's directory, keyed by their applied index."""
-    found = {path.name.removeprefix(PREFIX): path for path in folder.glob(PREFIX + "*")}
+    found = {path.name.removeprefix(CHECKPOINT_PREFIX): path for path in folder.glob(CHECKPOINT_PREFIX + "*")}
     return {int(name): path for name, path in found.items() if name.isdecimal() and (path / DATA_FILE).exists()}
 
 
@@ -50,7 +50,7 @@ class Checkpointer:
         machine: StateMachine,
         bytes_min: int = JOURNAL_BYTES_MIN,
         entries_min: int = 0,
-        pace: Pace | None = None,
+        pace: SyncSpeed | None = None,
     ) -> None:
         self._folder = folder
         self._backend = backend
@@ -58,7 +58,7 @@ class Checkpointer:
         self._machine = machine
         self._bytes_min = bytes_min
         self._entries_min = entries_min
-        self._pace = pace or Pace()
+        self._pace = pace or SyncSpeed()
         self._due = max(bytes_min, backend.size_bytes() // 2)
         self._due_index = journal.first_index + entries_min
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
@@ -79,7 +79,7 @@ class Checkpointer:
         snapshot = self._backend.snapshot()
         index = self._machine.applied_index
         written = self._journal.written_bytes
-        work = self._executor.submit(make_checkpoint, self._folder, snapshot, index, lambda: self._is_stopping)
+        work = self._executor.submit(create_checkpoint, self._folder, snapshot, index, lambda: self._is_stopping)
         self._running = asyncio.wrap_future(work)
         self._pace.is_shared = True
         self._running.add_done_callback(lambda made: self._finish(snapshot, index, written, made))
@@ -92,7 +92,7 @@ class Checkpointer:
             await asyncio.sleep(0)
         self._executor.shutdown(wait=True)
 
-    def _finish(self, snapshot: Snapshot, index: int, written: int, made: asyncio.Future[bool]) -> None:
+    def _finish(self, snapshot: LMDBSnapshot, index: int, written: int, made: asyncio.Future[bool]) -> None:
         snapshot.release()
         self._running = None
         self._pace.is_shared = False
@@ -108,13 +108,13 @@ class Checkpointer:
             self._executor.submit(_delete_files, paths)
 
 
-def make_checkpoint(folder: Path, snapshot: Snapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
+def create_checkpoint(folder: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
     """Copy a snapshot, verify and rename the copy, then delete older checkpoints. Return False if stopped.
 
     Newer checkpoints are kept, because another node's snapshot may have been installed in the meantime. A failed copy
     is deleted, because it would occupy the space that the next attempt needs.
     """
-    if index in checkpoints(folder):
+    if index in list_checkpoints(folder):
         return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
     draft = folder / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
@@ -123,14 +123,14 @@ def make_checkpoint(folder: Path, snapshot: Snapshot, index: int, is_stopping: C
         if not snapshot.copy_to(draft / DATA_FILE, is_stopping):
             return False
         _require_index(draft, index)
-        sync_folder(draft)
-        target = folder / f"{PREFIX}{index:020d}"
+        sync_directory(draft)
+        target = folder / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
         draft.rename(target)
     finally:
         shutil.rmtree(draft, ignore_errors=True)
-    sync_folder(folder)
-    for other, path in checkpoints(folder).items():
+    sync_directory(folder)
+    for other, path in list_checkpoints(folder).items():
         if other < index:
             shutil.rmtree(path)
     return True
@@ -141,7 +141,7 @@ def _seconds() -> float:
 
 
 def _require_index(folder: Path, index: int) -> None:
-    """Raise StoreDamaged unless the copy opens and has the expected applied index."""
+    """Raise StoreCorrupt unless the copy opens and has the expected applied index."""
     copy = LMDBBackend(folder, read_only=True)
     try:
         found = StateMachine(copy).applied_index
@@ -149,7 +149,7 @@ def _require_index(folder: Path, index: int) -> None:
         copy.close()
     (folder / "lock.mdb").unlink(missing_ok=True)
     if found != index:
-        raise StoreDamaged(f"{folder} holds index {found} instead of {index}")
+        raise StoreCorrupt(f"{folder} holds index {found} instead of {index}")
 
 
 def _delete_files(paths: list[Path]) -> None:

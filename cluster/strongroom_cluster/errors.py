@@ -5,19 +5,19 @@ class ClusterError(Exception):
     """The base class of cluster errors."""
 
 
-class ProposalRefused(ClusterError):
+class ProposalRejected(ClusterError):
     """The log rejected a command; nothing was written."""
 
 
-class ProposalFull(ProposalRefused):
+class ProposalDiskFull(ProposalRejected):
     """This node or too many others have no space for a command. Nothing was written, and reads still work."""
 
 
-class ProposalUnknown(ClusterError):
+class ProposalOutcomeUnknown(ClusterError):
     """The log accepted a command and then failed; the command may or may not be committed."""
 
 
-class ProposalUndecided(ProposalUnknown):
+class ProposalTimedOut(ProposalOutcomeUnknown):
     """No quorum responded in time. The log is still running, and the command may still be committed."""
 
 
@@ -25,7 +25,7 @@ class CommandInvalid(ClusterError):
     """A log entry is not a command that this version understands."""
 
 
-class JournalDamaged(ClusterError):
+class JournalCorrupt(ClusterError):
     """The journal has corruption that an interrupted write cannot explain. Names the file, offset and index."""
 
 

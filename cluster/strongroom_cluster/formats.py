@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 
 # The format of the first release, which rejects messages with extra fields and stops at an unknown kind of log entry.
-OLDEST: Final = 1
+OLDEST_FORMAT: Final = 1
 # Increment this with the first change after a release that depends on whether all members can read it.
-NEWEST: Final = 2
+LATEST_FORMAT: Final = 2
 
 
-class Shape(msgspec.Struct, frozen=True, array_like=True):
+class WireMessage(msgspec.Struct, frozen=True, array_like=True):
     """A message between nodes, `[code, field, ...]`. `tag` is the code, which never changes once released.
 
     New fields go last and have a default. A node ignores unknown fields and unknown messages.
@@ -31,12 +31,12 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
 
 
-def protocols(name: str) -> dict[str, int]:
+def build_alpn_protocols(name: str) -> dict[str, int]:
     """Return the protocol names to offer in a handshake, latest first, each mapped to its format."""
-    return {f"{name}/{number}": number for number in range(NEWEST, 0, -1)}
+    return {f"{name}/{number}": number for number in range(LATEST_FORMAT, 0, -1)}
 
 
-def encode_oldest(message: Shape, known: Mapping[type[Shape], int]) -> bytes | None:
+def encode_for_oldest_format(message: WireMessage, known: Mapping[type[WireMessage], int]) -> bytes | None:
     """Encode a message for the first release, or return None if that release lacks the message type.
 
     `known` maps each type to the number of fields that it had in that release.
@@ -47,7 +47,7 @@ def encode_oldest(message: Shape, known: Mapping[type[Shape], int]) -> bytes | N
     return _encode((type(message).__struct_config__.tag, *fields))
 
 
-def is_newer(body: bytes | memoryview, codes: frozenset[int]) -> bool:
+def is_from_newer_version(body: bytes | memoryview, codes: frozenset[int]) -> bool:
     """Return whether undecodable bytes are a message of a type that only later versions know."""
     try:
         return _decode_head(body).code not in codes

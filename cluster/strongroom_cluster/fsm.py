@@ -5,7 +5,7 @@ from struct import Struct
 from typing import Final
 
 from strongroom_cluster.command import decode_write
-from strongroom_cluster.traces import SIGNED, Traces
+from strongroom_cluster.traces import REQUEST_TAG_PREFIX, RequestTraces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
 
@@ -29,7 +29,7 @@ GENERATION_CLASSES: Final = {
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 # Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
 _BEGINNING_BYTES: Final = min(map(len, _CLASS_PREFIXES))
-_BEGINNINGS: Final = frozenset(prefix[:_BEGINNING_BYTES] for prefix in (*_CLASS_PREFIXES, SIGNED))
+_BEGINNINGS: Final = frozenset(prefix[:_BEGINNING_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX))
 
 _APPLIED: Final = Struct(">QQ")
 
@@ -39,7 +39,7 @@ class StateMachine:
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
-        self.traces = Traces()
+        self.traces = RequestTraces()
         self.applied_index: int
         self.applied_term: int
         self.reload()

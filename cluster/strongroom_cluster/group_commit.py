@@ -8,14 +8,14 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUndecided
-from strongroom_cluster.port import Leadership, OrderedLog
-from strongroom_cluster.stats import Ring
-from strongroom_cluster.traces import signature
-from strongroom_cluster.write_tracker import CURRENT
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.port import LeadershipState, OrderedLog
+from strongroom_cluster.stats import ObservationRing
+from strongroom_cluster.traces import build_request_tag
+from strongroom_cluster.write_tracker import CURRENT_WRITES
 from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull, NotActive
 from strongroom_storage.log import Operation
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 # A batch of 256 syncs in under a millisecond on common disks; 512 KiB is small enough not to delay heartbeats.
 BATCH_WRITES_MAX: Final = 256
@@ -31,10 +31,10 @@ _PATIENCE: Final = 2.0
 GATHER_SECONDS_MAX: Final = 0.01
 
 
-class _Waiting(NamedTuple):
+class _QueuedWrite(NamedTuple):
     operations: Sequence[Operation]
     size: int
-    ticket: Ticket
+    ticket: WriteFuture
 
 
 class GroupCommit:
@@ -51,17 +51,17 @@ class GroupCommit:
         self._clock = clock
         self._proposed_at = 0.0
         self._is_proposed = False  # a command is in flight; there is at most one
-        self._queue: deque[_Waiting] = deque()
+        self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._expected = 0  # writes in flight or queued when the last command completed
         self._patience = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
-        self._newest = Ticket()  # of the last queued write, which commits only if all earlier ones do
+        self._newest = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
         self._newest.settle(0)
         self._drained: list[Callable[[], None]] = []
-        self.batches = Ring()  # writes in each command
+        self.batches = ObservationRing()  # writes in each command
         log.watch(self._handle_leadership_change)
 
     @property
@@ -82,7 +82,7 @@ class GroupCommit:
             raise NotActive("this node is not active")
         if self._log.is_full:
             raise LogFull(self._shortage())
-        changes = CURRENT.get()
+        changes = CURRENT_WRITES.get()
         if changes is not None:
             if changes.era != self._log.era:
                 raise LogBusy("a snapshot was restored meanwhile; nothing was written")
@@ -90,19 +90,19 @@ class GroupCommit:
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
-    def submit(self, operations: Sequence[Operation]) -> Ticket:
+    def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. See `strongroom_storage.log.WriteLog`."""
-        ticket = Ticket()
-        changes = CURRENT.get()
+        ticket = WriteFuture()
+        changes = CURRENT_WRITES.get()
         if changes is not None:
             changes.follow(ticket)
             if changes.request:
-                operations = [*operations, signature(changes.request, len(operations))]
+                operations = [*operations, build_request_tag(changes.request, len(operations))]
         if self._failure is not None:
             ticket.fail(LogFailed("the log has failed; this node takes no more writes"))
             return ticket
         size = sum([len(key) + len(payload) if payload else len(key) for key, payload in operations])
-        self._queue.append(_Waiting(operations, size, ticket))
+        self._queue.append(_QueuedWrite(operations, size, ticket))
         self._newest = ticket
         self._queued_bytes += size
         if not self._is_proposed:
@@ -125,12 +125,12 @@ class GroupCommit:
 
     def refuse_waiting(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
-        self._reject_queued(LogFull, ProposalFull("there is no space left for writes"))
+        self._reject_queued(LogFull, ProposalDiskFull("there is no space left for writes"))
 
-    def _handle_leadership_change(self, state: Leadership) -> None:
+    def _handle_leadership_change(self, state: LeadershipState) -> None:
         """Reject queued writes on losing leadership: a write based on one term's state must not commit in another."""
-        if state is not Leadership.ACTIVE:
-            self._reject_queued(NotActive, ProposalRefused("this node is not active any more"))
+        if state is not LeadershipState.ACTIVE:
+            self._reject_queued(NotActive, ProposalRejected("this node is not active any more"))
 
     def _schedule_proposal(self) -> None:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
@@ -158,7 +158,7 @@ class GroupCommit:
             else:
                 proposed.add_done_callback(partial(self._handle_proposal_done, batch))
 
-    def _dequeue_batch(self) -> list[_Waiting]:
+    def _dequeue_batch(self) -> list[_QueuedWrite]:
         queue = self._queue
         batch = [queue.popleft()]
         size = batch[0].size
@@ -168,12 +168,12 @@ class GroupCommit:
         self._queued_bytes -= size
         return batch
 
-    def _handle_proposal_done(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+    def _handle_proposal_done(self, batch: list[_QueuedWrite], proposed: asyncio.Future[int]) -> None:
         self._resolve_batch(batch, proposed)
         if self._queue:
             self._schedule_proposal()
 
-    def _resolve_batch(self, batch: list[_Waiting], proposed: asyncio.Future[int]) -> None:
+    def _resolve_batch(self, batch: list[_QueuedWrite], proposed: asyncio.Future[int]) -> None:
         self._is_proposed = False
         self._expected = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
         self._patience = min((self._clock() - self._proposed_at) * _PATIENCE, GATHER_SECONDS_MAX)
@@ -192,10 +192,10 @@ class GroupCommit:
             for wake in drained:
                 wake()
 
-    def _reject_batch(self, batch: list[_Waiting], error: BaseException) -> None:
+    def _reject_batch(self, batch: list[_QueuedWrite], error: BaseException) -> None:
         """Fail a batch and all writes queued after it, because they may depend on it."""
-        is_certain = isinstance(error, ProposalRefused)
-        if not is_certain and not isinstance(error, ProposalUndecided):
+        is_certain = isinstance(error, ProposalRejected)
+        if not is_certain and not isinstance(error, ProposalTimedOut):
             self._failure = error
         refusal = _choose_error_type(error) if is_certain and self._log.is_active else NotActive
         for waiting in batch:
@@ -220,9 +220,9 @@ class GroupCommit:
 
 
 def _choose_error_type(error: BaseException) -> type[LogBusy]:
-    return LogFull if isinstance(error, ProposalFull) else LogBusy
+    return LogFull if isinstance(error, ProposalDiskFull) else LogBusy
 
 
-def _fail_write(waiting: _Waiting, error: Exception, cause: BaseException) -> None:
+def _fail_write(waiting: _QueuedWrite, error: Exception, cause: BaseException) -> None:
     error.__cause__ = cause
     waiting.ticket.fail(error)

@@ -25,28 +25,28 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import OLDEST
-from strongroom_cluster.raft.certificates import Credentials
+from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.raft.certificates import NodeCredentials
 from strongroom_cluster.raft.membership import MEMBERS_MAX, Members, decode_members, encode_members
-from strongroom_cluster.tcp_ports import read_port
+from strongroom_cluster.tcp_ports import parse_port
 from strongroom_storage import codec
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.errors import CodecInvalid, FrameInvalid
 
-CHALLENGE_SECONDS_MAX: Final = 60.0
+CHALLENGE_TTL_SECONDS: Final = 60.0
 CHALLENGE_BYTES_MAX: Final = 1024
 GRANT_BYTES_MAX: Final = 256 << 10
-ANSWERED_MAX: Final = 1024
+SOLVED_CHALLENGES_MAX: Final = 1024
 # Challenges encrypted under one salt's key: far below the limit of AES-GCM, even during a flood.
-CHALLENGES_OF_SALT_MAX: Final = 1 << 24
+CHALLENGES_PER_SALT_MAX: Final = 1 << 24
 
 # A voter that has been unreachable this long may be replaced by a wiped node with the same ID. This is much longer than
 # a process pause or a reconnect.
-ABSENT_SECONDS: Final = 5.0
+ABSENT_AFTER_SECONDS: Final = 5.0
 # A voter that responded within this time counts toward the quorum. Heartbeats come every 0.05 s to 0.5 s.
-PRESENT_SECONDS: Final = 1.0
+RESPONSIVE_WITHIN_SECONDS: Final = 1.0
 
 _SALT_BYTES: Final = 16
 _NONCE_BYTES: Final = 32
@@ -59,7 +59,7 @@ _NODE_ID: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9])?"
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
 
-class JoinRefused(ClusterError):
+class JoinRejected(ClusterError):
     """A node may not join. The message is safe to return to an unauthenticated client."""
 
 
@@ -68,56 +68,56 @@ class JoinFailed(ClusterError):
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class JoinCandidate:
     """A node that requests to join. A `non_voter` is never promoted. `reads` is the latest format that it supports."""
 
     node_id: str
     address: str  # host:port of its cluster listener
     non_voter: bool = False
-    reads: int = OLDEST
+    reads: int = OLDEST_FORMAT
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
+class JoinGrant:
     """What a new node needs in order to participate in the cluster."""
 
-    credentials: Credentials
+    credentials: NodeCredentials
     members: Members
 
 
-def require_node_id(node_id: str) -> str:
-    """Return the ID. Raises JoinRefused unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
+def validate_node_id(node_id: str) -> str:
+    """Return the ID. Raises JoinRejected unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
     if not _NODE_ID.fullmatch(node_id):
-        raise JoinRefused("a node id is 1 to 128 letters, digits, dots, dashes and underscores, as a name would be")
+        raise JoinRejected("a node id is 1 to 128 letters, digits, dots, dashes and underscores, as a name would be")
     return node_id
 
 
-def require_address(address: str) -> str:
-    """Return the address. Raises JoinRefused unless it is a host:port that another node could dial."""
+def validate_address(address: str) -> str:
+    """Return the address. Raises JoinRejected unless it is a host:port that another node could dial."""
     host, colon, port = address.rpartition(":")
-    if not colon or "://" in address or not read_port(port):
-        raise JoinRefused("a cluster address is host:port, with nothing before or after")
+    if not colon or "://" in address or not parse_port(port):
+        raise JoinRejected("a cluster address is host:port, with nothing before or after")
     is_bracketed = host.startswith("[") and host.endswith("]")
     try:
         parsed = ipaddress.ip_address(host[1:-1] if is_bracketed else host)
     except ValueError:
         if is_bracketed or not _HOST.fullmatch(host):
-            raise JoinRefused("a cluster address names no host") from None
+            raise JoinRejected("a cluster address names no host") from None
         return address
     if is_bracketed is not (parsed.version == 6) or "%" in host:
-        raise JoinRefused("a cluster address is host:port, with an IPv6 host in brackets")
+        raise JoinRejected("a cluster address is host:port, with an IPv6 host in brackets")
     if parsed.is_unspecified or parsed.is_multicast:
-        raise JoinRefused("a cluster address must be one that other nodes can dial")
+        raise JoinRejected("a cluster address must be one that other nodes can dial")
     return address
 
 
 def require_replaceable(
     peers: Iterable[PeerStatus],
     node_id: str,
-    absent_seconds: float = ABSENT_SECONDS,
-    present_seconds: float = PRESENT_SECONDS,
+    absent_seconds: float = ABSENT_AFTER_SECONDS,
+    present_seconds: float = RESPONSIVE_WITHIN_SECONDS,
 ) -> None:
-    """Raise JoinRefused unless a voter may be removed to make way for a wiped node with the same ID.
+    """Raise JoinRejected unless a voter may be removed to make way for a wiped node with the same ID.
 
     If the voter still responds, the candidate is a different machine with a duplicate ID. The other voters must also
     have a quorum, or the removal could not be committed.
@@ -125,36 +125,36 @@ def require_replaceable(
     voters = {peer.node_id: peer for peer in peers if peer.is_voter}
     old = voters.pop(node_id, None)
     if old is None or old.silence_seconds < absent_seconds:
-        raise JoinRefused(
+        raise JoinRejected(
             "a node of this id votes in the cluster, and answered a moment ago; stop it or remove it first"
         )
     if sum(peer.silence_seconds < present_seconds for peer in voters.values()) <= len(voters) // 2:
-        raise JoinRefused("a node of this id votes in the cluster, and too few others answer to decide without it")
+        raise JoinRejected("a node of this id votes in the cluster, and too few others answer to decide without it")
 
 
-def require_admissible(members: Members, candidate: Candidate, peers: Iterable[PeerStatus] = ()) -> None:
-    """Raise JoinRefused unless the candidate may join now. `peers` is the active node's view of the members.
+def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterable[PeerStatus] = ()) -> None:
+    """Raise JoinRejected unless the candidate may join now. `peers` is the active node's view of the members.
 
     A member that rejoins has an empty disk and has lost what it acknowledged, so it must be removed first.
     """
     if candidate.reads < members.format:
-        raise JoinRefused("the node is of an older version than the cluster: install the version of the other nodes")
+        raise JoinRejected("the node is of an older version than the cluster: install the version of the other nodes")
     if candidate.node_id in members.voters:
         require_replaceable(peers, candidate.node_id)
     taken = {address: name for name, address in members.addresses.items()}.get(candidate.address)
     if taken is not None and taken != candidate.node_id:
-        raise JoinRefused(
+        raise JoinRejected(
             f'the member "{taken}", a node of another id, has the cluster_addr {candidate.address}: give this one'
             " its own, or remove that one"
         )
     if candidate.node_id not in members and len(members.addresses) >= MEMBERS_MAX:
-        raise JoinRefused(f"the cluster has {MEMBERS_MAX} members already")
+        raise JoinRejected(f"the cluster has {MEMBERS_MAX} members already")
 
 
 # The active node
 
 
-class Challenger:
+class JoinChallenger:
     """Issues challenges and verifies proofs on an unsealed node. Times are seconds of a monotonic clock."""
 
     def __init__(self, join_key: SecretBytes) -> None:
@@ -168,35 +168,37 @@ class Challenger:
         self._salts = []
 
     def challenge(self, node_id: str, now: float) -> bytes:
-        """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRefused."""
-        require_node_id(node_id)
-        if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_OF_SALT_MAX:
+        """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRejected."""
+        validate_node_id(node_id)
+        if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_PER_SALT_MAX:
             fresh = random_bytes(_SALT_BYTES)
             self._salts = [_Salt(fresh, AEAD(_derive_subkey(self._join_key, fresh, _CHALLENGE))), *self._salts[:1]]
         current = self._salts[0]
-        plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_SECONDS_MAX])
+        plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
         return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
 
-    def require_answer(self, challenge: bytes, proof: bytes, candidate: Candidate, now: float) -> None:
-        """Raise JoinRefused unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
-        require_node_id(candidate.node_id)
-        require_address(candidate.address)
+    def require_answer(self, challenge: bytes, proof: bytes, candidate: JoinCandidate, now: float) -> None:
+        """Raise JoinRejected unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
+        validate_node_id(candidate.node_id)
+        validate_address(candidate.address)
         opened = self._decrypt_own_challenge(challenge)
         if opened is None:
-            raise JoinRefused("the challenge is not one of this node, or too old: ask for another")
+            raise JoinRejected("the challenge is not one of this node, or too old: ask for another")
         nonce, node_id, end = opened
         if not hmac.compare_digest(proof, _proof(nonce, candidate)) or node_id != candidate.node_id:
-            raise JoinRefused("the answer to the challenge is wrong: the node has another seal")
+            raise JoinRejected("the answer to the challenge is wrong: the node has another seal")
         if now >= end:
-            raise JoinRefused("the challenge is too old: ask for another")
+            raise JoinRejected("the challenge is too old: ask for another")
         self._answered = {known: until for known, until in self._answered.items() if until > now}
         if nonce in self._answered:
-            raise JoinRefused("the challenge has been answered already: ask for another")
-        if len(self._answered) >= ANSWERED_MAX:
-            raise JoinRefused("too many nodes join at once: try again in a minute")
+            raise JoinRejected("the challenge has been answered already: ask for another")
+        if len(self._answered) >= SOLVED_CHALLENGES_MAX:
+            raise JoinRejected("too many nodes join at once: try again in a minute")
         self._answered[nonce] = end
 
-    def seal_grant(self, challenge: bytes, candidate: Candidate, credentials: Credentials, members: Members) -> bytes:
+    def seal_grant(
+        self, challenge: bytes, candidate: JoinCandidate, credentials: NodeCredentials, members: Members
+    ) -> bytes:
         """Encrypt the credentials and the membership for the candidate that solved `challenge`."""
         packed = codec.pack(
             [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
@@ -225,7 +227,7 @@ class _Salt:
 # The new node
 
 
-def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> bytes:
+def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCandidate) -> bytes:
     """Compute the proof that this node has the join key. Raises JoinFailed if the challenge used another key."""
     if not _SALT_BYTES < len(challenge) <= CHALLENGE_BYTES_MAX:
         raise JoinFailed("the challenge has a wrong size")
@@ -240,7 +242,7 @@ def answer(join_key: SecretBytes, challenge: bytes, candidate: Candidate) -> byt
     return _proof(nonce, candidate)
 
 
-def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: Candidate) -> Grant:
+def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: JoinCandidate) -> JoinGrant:
     """Decrypt the active node's grant. Raises JoinFailed."""
     if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
         raise JoinFailed("the active node's grant has a wrong size")
@@ -248,7 +250,7 @@ def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate
     try:
         match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
             case [bytes(certificate), bytes(key), bytes(trusted), bytes(members), *_]:
-                return Grant(Credentials(certificate, SecretBytes(key), trusted), decode_members(members))
+                return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted), decode_members(members))
             case _:
                 raise JoinFailed("the active node's grant has a wrong shape")
     except (FrameInvalid, CodecInvalid):
@@ -265,7 +267,7 @@ def derive_join_key(root_key: bytes) -> SecretBytes:
 
 def _derive_subkey(join_key: SecretBytes, salt: bytes, purpose: bytes) -> bytes:
     if len(join_key) != _KEY_BYTES:
-        raise JoinRefused("this node is sealed")
+        raise JoinRejected("this node is sealed")
     return HKDF(hashes.SHA256(), _KEY_BYTES, salt, purpose).derive(join_key.reveal())
 
 
@@ -275,7 +277,7 @@ def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
     return nonce, node_id, end
 
 
-def _proof(nonce: bytes, candidate: Candidate) -> bytes:
+def _proof(nonce: bytes, candidate: JoinCandidate) -> bytes:
     said = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
     return hmac.digest(nonce, said, "sha256")
 

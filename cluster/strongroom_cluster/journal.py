@@ -10,18 +10,18 @@ from typing import Final, Protocol
 import structlog
 
 from strongroom_cluster import record
-from strongroom_cluster.errors import JournalDamaged, JournalFull
+from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.segment import (
-    ADVICE,
-    HEAD_BYTES,
+    CORRUPTION_ADVICE,
+    HEADER_BYTES,
     Segment,
-    cut_tail,
-    name_index,
-    segment_first,
-    segment_head,
+    build_segment_header,
+    parse_name_index,
+    read_first_index,
     segment_path,
+    truncate_segment,
 )
-from strongroom_storage.files import is_full, sync_folder, write_whole
+from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.journal")
 
@@ -30,7 +30,7 @@ SEGMENT_BYTES: Final = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class JournalEntry:
     """One command of the log."""
 
     index: int
@@ -69,7 +69,7 @@ class Journal(Protocol):
         """Durably delete all entries after `index`."""
         ...
 
-    def replay(self, after: int) -> Iterator[Entry]:
+    def replay(self, after: int) -> Iterator[JournalEntry]:
         """Yield the entries with an index above `after`, in order."""
         ...
 
@@ -96,7 +96,7 @@ class MemoryJournal:
         """Set the last index."""
         self.last_index = index
 
-    def replay(self, after: int) -> Iterator[Entry]:  # noqa: ARG002  -- nothing was kept
+    def replay(self, after: int) -> Iterator[JournalEntry]:  # noqa: ARG002  -- nothing was kept
         """Yield no entries."""
         return iter(())
 
@@ -107,7 +107,7 @@ class MemoryJournal:
 class FileJournal:
     """A journal in a directory. Opening it verifies every record.
 
-    An interrupted write at the very end is truncated; any other corruption raises JournalDamaged. Segments with no
+    An interrupted write at the very end is truncated; any other corruption raises JournalCorrupt. Segments with no
     entry above `trusted_index`, which a trusted store has already applied, are verified only when replayed.
 
     `rewrite` writes the latest segment again, because after a failed or incomplete sync the kernel may consider pages
@@ -150,7 +150,7 @@ class FileJournal:
     @property
     def size_bytes(self) -> int:
         """Return the total size of all records."""
-        return sum(segment.end - HEAD_BYTES for segment in self._segments) + self._buffered
+        return sum(segment.end - HEADER_BYTES for segment in self._segments) + self._buffered
 
     def append(self, index: int, term: int, data: bytes) -> None:
         """Queue an entry. If the segment is full, sync it and start a new one first. Raises JournalFull."""
@@ -171,9 +171,9 @@ class FileJournal:
         segment = self._segments[-1]
         data = self._buffer[0] if len(self._buffer) == 1 else b"".join(self._buffer)
         try:
-            write_whole(self._file, data, segment.end)
+            write_all(self._file, data, segment.end)
         except OSError as error:
-            if is_full(error):
+            if is_disk_full_error(error):
                 self._roll_back_write(segment)
                 raise JournalFull(f"no space to write to {segment.path}") from error
             raise
@@ -196,7 +196,7 @@ class FileJournal:
         os.fsync(self._file)
         segment.size = segment.end
 
-    def replay(self, after: int) -> Iterator[Entry]:
+    def replay(self, after: int) -> Iterator[JournalEntry]:
         """Yield the entries after index `after`, holding one segment in memory at a time."""
         for position, segment in enumerate(self._segments):
             following = self._segments[position + 1] if position + 1 < len(self._segments) else None
@@ -204,16 +204,16 @@ class FileJournal:
                 continue
             yield from self._read_segment(segment, after, following.first - 1 if following else self.last_index)
 
-    def _read_segment(self, segment: Segment, after: int, last: int) -> Iterator[Entry]:
+    def _read_segment(self, segment: Segment, after: int, last: int) -> Iterator[JournalEntry]:
         buffer = memoryview(segment.path.read_bytes())
-        at = HEAD_BYTES
+        at = HEADER_BYTES
         for index in range(segment.first, last + 1):
             header = record.decode_header(buffer, at)
-            data = None if header is None else record.data_of(buffer, at, header)
+            data = None if header is None else record.read_data(buffer, at, header)
             if header is None or data is None or header.index != index:
                 raise self._build_damage_error(segment.path, at, index, "is damaged")
             if index > after:
-                yield Entry(index, header.term, data)
+                yield JournalEntry(index, header.term, data)
             at += header.record_bytes
 
     def forget_before(self, index: int) -> list[Path]:
@@ -237,10 +237,10 @@ class FileJournal:
         self.close()
         while len(self._segments) > 1 and self._segments[-1].first > index + 1:
             self._segments.pop().path.unlink()
-            sync_folder(self._folder)
+            sync_directory(self._folder)
         segment = self._segments[-1]
         segment.end = self._find_offset_after(segment, index)
-        segment.size = cut_tail(segment.path, segment.end, segment.size)
+        segment.size = truncate_segment(segment.path, segment.end, segment.size)
         self.last_index = index
         self._durable = min(self._durable, index)
         self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
@@ -248,7 +248,7 @@ class FileJournal:
     def _find_offset_after(self, segment: Segment, index: int) -> int:
         """Return the offset of the entry after `index`, or the end of the written data."""
         buffer = segment.path.read_bytes()
-        at = HEAD_BYTES
+        at = HEADER_BYTES
         for _ in range(segment.first, index + 1):
             header = record.decode_header(buffer, at)
             if header is None:
@@ -266,7 +266,7 @@ class FileJournal:
         self.close()
         while self._segments:
             self._segments.pop().path.unlink()
-        sync_folder(self._folder)
+        sync_directory(self._folder)
         self.last_index = self._durable = index
         self._begin_segment(index + 1, 0)
 
@@ -281,10 +281,10 @@ class FileJournal:
         self.close()
         self._folder.rename(old)
         prepared.rename(self._folder)
-        sync_folder(self._folder.parent)
+        sync_directory(self._folder.parent)
         self.last_index = self._durable = index
         path = segment_path(self._folder, index + 1)
-        self._segments = [Segment(path, index + 1, HEAD_BYTES, path.stat().st_size)]
+        self._segments = [Segment(path, index + 1, HEADER_BYTES, path.stat().st_size)]
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
     def close(self) -> None:
@@ -298,20 +298,20 @@ class FileJournal:
         path = segment_path(self._folder, first)
         draft = path.with_suffix(".new")
         replaces = bool(self._segments) and self._segments[-1].path == path  # an empty segment that ran out of space
-        size = max(self._segment_bytes, HEAD_BYTES + room)
+        size = max(self._segment_bytes, HEADER_BYTES + room)
         try:
             file = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
             try:
                 os.posix_fallocate(file, 0, size)
-                write_whole(file, segment_head(first), 0)
+                write_all(file, build_segment_header(first), 0)
                 os.fsync(file)
                 draft.rename(path)
-                sync_folder(self._folder)
+                sync_directory(self._folder)
             except OSError:
                 os.close(file)
                 raise
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             draft.unlink(missing_ok=True)
             if not replaces:
@@ -321,7 +321,7 @@ class FileJournal:
         if replaces:
             self._segments.pop()
         self._file = file
-        self._segments.append(Segment(path, first, HEAD_BYTES, size))
+        self._segments.append(Segment(path, first, HEADER_BYTES, size))
 
     # Recovery
 
@@ -330,7 +330,7 @@ class FileJournal:
             draft.unlink()
         paths = sorted(self._folder.glob("*.log"))
         for path, following in zip_longest(paths, paths[1:]):
-            last = name_index(following) - 1 if following else 0
+            last = parse_name_index(following) - 1 if following else 0
             if following is not None and last <= trusted_index:
                 self._trust_segment(path, last)
             else:
@@ -341,16 +341,17 @@ class FileJournal:
 
     def _trust_segment(self, path: Path, last: int) -> None:
         with path.open("rb") as file:
-            first = self._check_head(path, file.read(HEAD_BYTES))
+            first = self._check_head(path, file.read(HEADER_BYTES))
         size = path.stat().st_size
         self._segments.append(Segment(path, first, size, size))
         self.last_index = last
 
     def _check_head(self, path: Path, head: bytes) -> int:
-        first = segment_first(path, head)
+        first = read_first_index(path, head)
         if self._segments and first != self.last_index + 1:
-            raise JournalDamaged(
-                f"{path} begins with index {first}, but the segment before it ends with {self.last_index}: {ADVICE}"
+            raise JournalCorrupt(
+                f"{path} begins with index {first}, but the segment before it ends with {self.last_index}: "
+                f"{CORRUPTION_ADVICE}"
             )
         return first
 
@@ -358,16 +359,16 @@ class FileJournal:
         buffer = path.read_bytes()
         first = self._check_head(path, buffer)
         self.last_index = first - 1
-        at = HEAD_BYTES
+        at = HEADER_BYTES
         while True:
-            state, header = record.judge(buffer, at)
-            if state is not record.State.GOOD or header is None:
+            state, header = record.classify_record(buffer, at)
+            if state is not record.RecordState.GOOD or header is None:
                 break
             if header.index != self.last_index + 1:
                 raise self._build_damage_error(path, at, self.last_index + 1, f"holds index {header.index}")
             self.last_index = header.index
             at += header.record_bytes
-        if state is record.State.DAMAGED or (state is record.State.TORN and not is_last):
+        if state is record.RecordState.DAMAGED or (state is record.RecordState.TORN and not is_last):
             raise self._build_damage_error(path, at, self.last_index + 1, "is damaged")
         witness = record.find_witness(buffer, at, self.last_index + 1)
         if witness is not None:
@@ -375,12 +376,12 @@ class FileJournal:
             raise self._build_damage_error(path, at, self.last_index + 1, what)
         size = len(buffer)
         if len(buffer.rstrip(b"\x00")) > at:
-            size = cut_tail(path, at, size)
+            size = truncate_segment(path, at, size)
             _log.warning("journal tail cut off", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))
 
-    def _build_damage_error(self, path: Path, at: int, index: int, what: str) -> JournalDamaged:
-        return JournalDamaged(f"{path}: the record at offset {at}, index {index}, {what}: {ADVICE}")
+    def _build_damage_error(self, path: Path, at: int, index: int, what: str) -> JournalCorrupt:
+        return JournalCorrupt(f"{path}: the record at offset {at}, index {index}, {what}: {CORRUPTION_ADVICE}")
 
     def _rewrite_segment(self, segment: Segment) -> None:
         data = os.pread(self._file, segment.end, 0)

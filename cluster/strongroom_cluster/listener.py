@@ -9,19 +9,19 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from strongroom_cluster.raft.certificates import Credentials, make_context
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.raft.certificates import NodeCredentials, create_tls_context
+from strongroom_cluster.raft.rejections import RejectionLog
 
 # Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The
 # per-address limit stops one host from locking out the members. The total allows all members to dial at once.
 HANDSHAKES_MAX: Final = 64
-HANDSHAKES_OF_ADDRESS_MAX: Final = 8
-HANDSHAKE_SECONDS_MAX: Final = 2.0
+HANDSHAKES_PER_ADDRESS_MAX: Final = 8
+HANDSHAKE_TIMEOUT_SECONDS: Final = 2.0
 CONNECTIONS_MAX: Final = 256
 _BACKLOG: Final = 128
 _ACCEPT_AGAIN_SECONDS: Final = 0.1
 
-MakeLink = Callable[[], asyncio.Protocol]
+LinkFactory = Callable[[], asyncio.Protocol]
 
 
 class ClusterListener:
@@ -31,10 +31,10 @@ class ClusterListener:
         self,
         host: str,
         port: int,
-        protocols: Mapping[str, MakeLink],
-        credentials: Credentials,
-        refusals: Refusals,
-        handshake_seconds_max: float = HANDSHAKE_SECONDS_MAX,
+        protocols: Mapping[str, LinkFactory],
+        credentials: NodeCredentials,
+        refusals: RejectionLog,
+        handshake_seconds_max: float = HANDSHAKE_TIMEOUT_SECONDS,
     ) -> None:
         self.port = port
         self.refusals = refusals
@@ -42,14 +42,14 @@ class ClusterListener:
         self._host = host
         self._handshake_seconds_max = handshake_seconds_max
         self._tasks: set[asyncio.Future[Any]] = set()
-        self._open: set[_Newcomer] = set()
+        self._open: set[_ALPNDispatcher] = set()
         self._handshakes: Counter[str] = Counter()  # in progress, by source address
         self._socket: socket.socket | None = None
         self.renew(credentials)
 
-    def renew(self, credentials: Credentials) -> None:
+    def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections."""
-        self._context = make_context(credentials, is_server=True, protocols=tuple(self.protocols))
+        self._context = create_tls_context(credentials, is_server=True, protocols=tuple(self.protocols))
 
     def start(self) -> None:
         """Bind and start accepting connections. Raises OSError if the address is in use."""
@@ -94,18 +94,18 @@ class ClusterListener:
         call.setblocking(False)
         who = f"{address[0]}:{address[1]}"
         under_way = self._handshakes
-        is_crowded = under_way[address[0]] >= HANDSHAKES_OF_ADDRESS_MAX or under_way.total() >= HANDSHAKES_MAX
+        is_crowded = under_way[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or under_way.total() >= HANDSHAKES_MAX
         if is_crowded or len(self._open) >= CONNECTIONS_MAX:
             call.close()
             self.refusals.refuse("too many connections", who)
             return
         under_way[address[0]] += 1
-        newcomer = _Newcomer(self, who)
+        newcomer = _ALPNDispatcher(self, who)
         answering = self._own(self._perform_handshake(newcomer, call))
         # Clean up in a callback, because the task may be canceled before it starts.
         answering.add_done_callback(lambda _: self._answered(newcomer, call, address[0]))
 
-    async def _perform_handshake(self, newcomer: "_Newcomer", call: socket.socket) -> None:
+    async def _perform_handshake(self, newcomer: "_ALPNDispatcher", call: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
             async with asyncio.timeout(self._handshake_seconds_max):
@@ -113,7 +113,7 @@ class ClusterListener:
         except (OSError, TimeoutError) as error:
             self.refusals.refuse(f"no handshake: {str(error) or 'timeout'}", newcomer.who)
 
-    def _answered(self, newcomer: "_Newcomer", call: socket.socket, host: str) -> None:
+    def _answered(self, newcomer: "_ALPNDispatcher", call: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
         if not self._handshakes[host]:
             del self._handshakes[host]
@@ -122,16 +122,16 @@ class ClusterListener:
 
     # Called by newcomers
 
-    def opened(self, newcomer: "_Newcomer") -> None:
+    def opened(self, newcomer: "_ALPNDispatcher") -> None:
         """Register an authenticated connection."""
         self._open.add(newcomer)
 
-    def closed(self, newcomer: "_Newcomer") -> None:
+    def closed(self, newcomer: "_ALPNDispatcher") -> None:
         """Unregister a closed connection."""
         self._open.discard(newcomer)
 
 
-class _Newcomer(asyncio.Protocol):
+class _ALPNDispatcher(asyncio.Protocol):
     """An authenticated connection that delegates all events to the protocol negotiated with ALPN."""
 
     def __init__(self, owner: ClusterListener, who: str) -> None:

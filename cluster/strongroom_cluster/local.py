@@ -9,11 +9,11 @@ from typing import Final, NamedTuple
 
 import structlog
 
-from strongroom_cluster.errors import JournalFull, ProposalFull, ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import JournalFull, ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.sync_speed import Pace
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.errors import StoreFull
 
 _log = structlog.get_logger("strongroom.log")
@@ -39,22 +39,22 @@ class LocalLog:
         self._journal = journal
         self._machine = machine
         self._on_failure = on_failure
-        self._listeners: list[Callable[[Leadership], None]] = []
-        self._state = Leadership.STANDBY
+        self._listeners: list[Callable[[LeadershipState], None]] = []
+        self._state = LeadershipState.STANDBY
         self._waiting: list[_Proposal] = []
         self._syncing: asyncio.Future[float] | None = None
         self._next_index = 0
-        self.pace = Pace()
+        self.pace = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
         self._on_applied: list[Callable[[int], None]] = []
 
     @property
     def is_active(self) -> bool:
         """Return True from `start` until `close` or a failure."""
-        return self._state is Leadership.ACTIVE
+        return self._state is LeadershipState.ACTIVE
 
     @property
-    def state(self) -> Leadership:
+    def state(self) -> LeadershipState:
         """Return this node's leadership state."""
         return self._state
 
@@ -79,9 +79,9 @@ class LocalLog:
         if replayed:
             _log.info("journal replayed", entries=replayed, applied_index=self._machine.applied_index)
         self._next_index = self._machine.applied_index + 1
-        self._change(Leadership.ACTIVE)
+        self._change(LeadershipState.ACTIVE)
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` with the state now and whenever it changes."""
         self._listeners.append(listener)
         listener(self._state)
@@ -92,15 +92,15 @@ class LocalLog:
 
     async def read_index(self) -> int:
         """Return the applied index, which is always current on a single node."""
-        if self._state is not Leadership.ACTIVE:
-            raise ProposalRefused("the log is not running")
+        if self._state is not LeadershipState.ACTIVE:
+            raise ProposalRejected("the log is not running")
         return self._machine.applied_index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command. The sync runs inline if the disk is fast, and on a thread otherwise."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        if self._state is not Leadership.ACTIVE:
-            acknowledged.set_exception(ProposalRefused("the log is not running"))
+        if self._state is not LeadershipState.ACTIVE:
+            acknowledged.set_exception(ProposalRejected("the log is not running"))
             return acknowledged
         self._waiting.append(_Proposal(self._next_index, command, acknowledged))
         self._next_index += 1
@@ -110,11 +110,11 @@ class LocalLog:
 
     async def close(self) -> None:
         """Wait for commands in flight, then reject further ones."""
-        while self._syncing is not None and self._state is Leadership.ACTIVE:
+        while self._syncing is not None and self._state is LeadershipState.ACTIVE:
             await asyncio.wait([self._syncing])
             await asyncio.sleep(0)
-        if self._state is Leadership.ACTIVE:
-            self._change(Leadership.STANDBY)
+        if self._state is LeadershipState.ACTIVE:
+            self._change(LeadershipState.STANDBY)
         if self._executor is not None:
             self._executor.shutdown(wait=True)
             self._executor = None
@@ -154,7 +154,7 @@ class LocalLog:
         last = self._journal.last_index  # the journal may also have discarded appended entries
         self._next_index = last + 1
         waiting, self._waiting = self._waiting, []
-        self._reject_proposals([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalFull)
+        self._reject_proposals([other for other in (*batch, *waiting) if other.at > last], str(error), ProposalDiskFull)
         return [other for other in batch if other.at <= last]
 
     def _handle_sync_done(self, batch: list[_Proposal], syncing: asyncio.Future[float]) -> None:
@@ -168,7 +168,7 @@ class LocalLog:
         else:
             self._record_sync_duration(syncing.result())
         self._finish(batch)
-        if self._waiting and self._state is Leadership.ACTIVE:
+        if self._waiting and self._state is LeadershipState.ACTIVE:
             self._round()
 
     def _finish(self, batch: list[_Proposal]) -> None:
@@ -199,16 +199,16 @@ class LocalLog:
     def _fail_log(self, batch: list[_Proposal], error: BaseException) -> None:
         """Stop permanently. It is unknown whether the batch reached the disk."""
         waiting, self._waiting = self._waiting, []
-        self._change(Leadership.FAILED)
+        self._change(LeadershipState.FAILED)
         for proposal in batch:
             if not proposal.acknowledged.done():
-                proposal.acknowledged.set_exception(ProposalUnknown("the log failed while writing"))
+                proposal.acknowledged.set_exception(ProposalOutcomeUnknown("the log failed while writing"))
         self._reject_proposals(waiting, "the log failed before writing")
         _log.error("log failed", error=str(error), applied_index=self._machine.applied_index)
         self._on_failure(error)
 
     def _reject_proposals(
-        self, proposals: list[_Proposal], reason: str, refusal: type[ProposalRefused] = ProposalRefused
+        self, proposals: list[_Proposal], reason: str, refusal: type[ProposalRejected] = ProposalRejected
     ) -> None:
         for proposal in proposals:
             if not proposal.acknowledged.done():
@@ -219,7 +219,7 @@ class LocalLog:
         if seconds > _SLOW_SYNC_SECONDS:
             _log.warning("disk sync is slow", seconds=round(seconds, 3))
 
-    def _change(self, state: Leadership) -> None:
+    def _change(self, state: LeadershipState) -> None:
         if state is not self._state:
             self._state = state
             for listener in self._listeners:

@@ -6,21 +6,21 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.port import Leadership
+from strongroom_cluster.port import LeadershipState
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 
-APPLIED_SECONDS: Final = 0.01
+APPLIED_POLL_SECONDS: Final = 0.01
 """How often a mirror polls while a caller waits for an index to be applied."""
 
 
 class MirrorLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    `ask` returns the writer's era once the writer has proved its state current, or raises ProposalRefused. `standing`
+    `ask` returns the writer's era once the writer has proved its state current, or raises ProposalRejected. `standing`
     returns the era in which no such call is needed because no other node can acknowledge writes, or -1. An era is
     trusted only if `ask` has confirmed it since the file was opened; otherwise it may belong to another file.
     """
@@ -48,7 +48,7 @@ class MirrorLog:
         return self._machine.applied_index
 
     async def read_index(self) -> int:
-        """Catch up with all acknowledged writes. Raises ProposalRefused if the writer cannot prove freshness."""
+        """Catch up with all acknowledged writes. Raises ProposalRejected if the writer cannot prove freshness."""
         if self._standing() != self.era or self.era < 0:
             await self._confirm_era()
         self.look()
@@ -90,19 +90,19 @@ class MirrorLog:
         """Wait up to `seconds` for an index, and return whether it was applied."""
         deadline = time.monotonic() + seconds
         while self.applied_index < index and time.monotonic() < deadline:
-            await asyncio.sleep(APPLIED_SECONDS)
+            await asyncio.sleep(APPLIED_POLL_SECONDS)
             self.look()
         return self.applied_index >= index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- refused whatever it is
         """Reject the command."""
         refused: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        refused.set_exception(ProposalRefused("this process only reads"))
+        refused.set_exception(ProposalRejected("this process only reads"))
         return refused
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Report STANDBY once, because the state never changes."""
-        listener(Leadership.STANDBY)
+        listener(LeadershipState.STANDBY)
 
     async def start(self) -> None:
         """Do nothing."""
@@ -111,7 +111,7 @@ class MirrorLog:
         """Do nothing."""
 
 
-class Mirror:
+class MirrorStore:
     """The storage and cluster layers of a read-only process; see `MirrorLog`."""
 
     def __init__(
@@ -121,7 +121,7 @@ class Mirror:
         standing: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
-        """Map the live store in `folder`. Raises StoreDamaged."""
+        """Map the live store in `folder`. Raises StoreCorrupt."""
         self.backend = LMDBBackend(folder, read_only=True)
         self.log = MirrorLog(self.backend, ask, standing)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)

@@ -5,23 +5,29 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown, Handler
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardedResponse,
+    ForwardHandler,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.listener import ClusterListener, MakeLink
-from strongroom_cluster.raft.certificates import Credentials
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.listener import ClusterListener, LinkFactory
+from strongroom_cluster.raft.certificates import NodeCredentials
+from strongroom_cluster.raft.rejections import RejectionLog
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
-from strongroom_cluster.raft.transport import MtlsTransport, Receiver
+from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
 
 # How long requests in flight, in either direction, may take to finish when the connections are closed.
 GRACE_SECONDS: Final = 2.0
 
 # How long a former leader has to respond to the requests that it was already sent.
-ABANDON_SECONDS: Final = 0.5
+ABANDON_DELAY_SECONDS: Final = 0.5
 
 
-class Peering:
+class PeerConnections:
     """The peer connections, which are opened and closed each time the node is unsealed and sealed.
 
     `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
@@ -29,10 +35,15 @@ class Peering:
     """
 
     def __init__(
-        self, host: str, port: int, transport: MtlsTransport | None, handler: Handler, is_member: Callable[[str], bool]
+        self,
+        host: str,
+        port: int,
+        transport: MTLSTransport | None,
+        handler: ForwardHandler,
+        is_member: Callable[[str], bool],
     ) -> None:
         self.port = port
-        self.refusals = Refusals()
+        self.refusals = RejectionLog()
         self._host = host
         self._transport = transport
         self._handler = handler
@@ -41,7 +52,7 @@ class Peering:
         self._listener: ClusterListener | None = None
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
-        self._credentials: Credentials | None = None
+        self._credentials: NodeCredentials | None = None
         self._audible = asyncio.Event()
         self._audible.set()
 
@@ -60,11 +71,11 @@ class Peering:
         """Return the number of requests that this node has forwarded and is waiting for."""
         return 0 if self._outgoing is None else self._outgoing.flight
 
-    def open(self, receiver: Receiver | None, credentials: Credentials) -> None:
+    def open(self, receiver: TransportReceiver | None, credentials: NodeCredentials) -> None:
         """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
-        protocols: dict[str, MakeLink] = dict.fromkeys(FORWARDING, self._incoming.make_link)
+        protocols: dict[str, LinkFactory] = dict.fromkeys(FORWARDING, self._incoming.make_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(CONSENSUS, self._transport.make_link)
         listener = ClusterListener(self._host, self.port, protocols, credentials, self.refusals)
@@ -76,7 +87,7 @@ class Peering:
             self._transport.refusals = self.refusals
             self._transport.start(receiver, credentials)
 
-    def renew(self, credentials: Credentials) -> None:
+    def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
         self._credentials = credentials
         for part in (self._listener, self._incoming, self._outgoing, self._transport):
@@ -98,7 +109,7 @@ class Peering:
         if self._outgoing is None:
             return
         if before not in {"", peer}:
-            asyncio.get_running_loop().call_later(ABANDON_SECONDS, self._abandon_peer, before)
+            asyncio.get_running_loop().call_later(ABANDON_DELAY_SECONDS, self._abandon_peer, before)
         if peer:
             self._outgoing.prepare(peer, address)
 
@@ -108,12 +119,12 @@ class Peering:
 
     async def forward(
         self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
-    ) -> Answer:
+    ) -> ForwardedResponse:
         """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
-            raise ForwardRefused("this node does not take part in its cluster")
+            raise ForwardRejected("this node does not take part in its cluster")
         if not self._audible.is_set():
-            raise ForwardRefused("this node is silent for a drill")
+            raise ForwardRejected("this node is silent for a drill")
         return await self._outgoing.forward(peer, address, header, payload, patience_seconds)
 
     async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:
@@ -123,7 +134,7 @@ class Peering:
         sender = ForwardSender(self._credentials, timeout_seconds)
         try:
             await sender.forward(peer, address, header, b"", timeout_seconds)
-        except (ForwardRefused, ForwardUnknown):
+        except (ForwardRejected, ForwardOutcomeUnknown):
             return False
         finally:
             await sender.close()
@@ -142,11 +153,11 @@ class Peering:
         else:
             self._audible.set()
 
-    async def _handle_forwarded(self, request: Forwarded) -> Answer:
+    async def _handle_forwarded(self, request: ForwardedRequest) -> ForwardedResponse:
         await self._audible.wait()
         try:
             response = await self._handler(request)
-        except ForwardRefused:
+        except ForwardRejected:
             await self._audible.wait()
             raise
         await self._audible.wait()

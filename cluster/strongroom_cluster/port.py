@@ -5,8 +5,9 @@ Every implementation keeps this contract:
 - Commands are applied in index order, exactly once per store, on every node.
 - A command is acknowledged when it is durable (on this disk; with Raft, on a quorum) and applied on this node.
 - A command never commits without those proposed before it: if one is rejected or lost, so are the later ones.
-- A proposal is acknowledged, fails with `ProposalRefused` (it never commits), or fails with `ProposalUnknown`.
-- `ProposalUnknown` means that it may have committed or may still commit. Any unproven rejection is reported as such.
+- A proposal is acknowledged, fails with `ProposalRejected` (it never commits), or fails with `ProposalOutcomeUnknown`.
+- `ProposalOutcomeUnknown` means that it may have committed or may still commit. Any unproven rejection is reported as
+  such.
 - The log never retries a proposal.
 """
 
@@ -16,14 +17,14 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
 from strongroom_cluster.raft.membership import Members
-from strongroom_storage.backends.lmdb import LMDBBackend, Moment
+from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 
 if TYPE_CHECKING:
-    from strongroom_cluster.peer_connections import Peering
+    from strongroom_cluster.peer_connections import PeerConnections
 
 
-class Leadership(StrEnum):
+class LeadershipState(StrEnum):
     """A node's leadership state."""
 
     ACTIVE = "active"  # orders writes
@@ -58,18 +59,18 @@ class OrderedLog(Protocol):
         """Append a command, and return a future that resolves to its index when it is acknowledged.
 
         Blocks for at most one fast disk sync. Commands enter the log in call order. Unless `is_active`, the future
-        raises ProposalRefused. It raises ProposalFull if there is no space.
+        raises ProposalRejected. It raises ProposalDiskFull if there is no space.
         """
         ...
 
     async def read_index(self) -> int:
         """Return an index at which a read is linearizable with all previously acknowledged writes.
 
-        Raises ProposalRefused if this node cannot determine one, because it is partitioned or no longer a member.
+        Raises ProposalRejected if this node cannot determine one, because it is partitioned or no longer a member.
         """
         ...
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` on the event loop with the current leadership state, and again on each change."""
         ...
 
@@ -133,7 +134,7 @@ class NodeStore(Protocol):
         ...
 
     async def start(self) -> None:
-        """Prepare the store for reading. Raises StoreDamaged."""
+        """Prepare the store for reading. Raises StoreCorrupt."""
         ...
 
     async def close(self) -> None:
@@ -169,7 +170,7 @@ class ClusterStore(Protocol):
         ...
 
     @property
-    def peering(self) -> "Peering":
+    def peering(self) -> "PeerConnections":
         """Return the connections to the other nodes."""
         ...
 
@@ -177,6 +178,6 @@ class ClusterStore(Protocol):
         """Start or stop behaving like a frozen host towards the rest of the cluster, for a drill."""
         ...
 
-    def moment(self) -> tuple[Moment, int, int]:
+    def moment(self) -> tuple[LMDBReadView, int, int]:
         """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         ...

@@ -27,7 +27,7 @@ DATA_BYTES_MAX: Final = 64 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Header:
+class RecordHeader:
     """The fields of a record before its data."""
 
     length: int
@@ -42,7 +42,7 @@ class Header:
         return OVERHEAD_BYTES + self.length
 
 
-class State(Enum):
+class RecordState(Enum):
     """The state of the record at an offset."""
 
     END = "end"  # nothing was written here
@@ -57,34 +57,34 @@ def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
     return b"".join((fields, _CRC.pack(crc32(fields)), data, bytes([END_MARK])))
 
 
-def decode_header(buffer: bytes | memoryview, at: int) -> Header | None:
+def decode_header(buffer: bytes | memoryview, at: int) -> RecordHeader | None:
     """Decode the header at an offset, or return None if its CRC or length is invalid."""
     if at + HEADER_BYTES > len(buffer):
         return None
     if _CRC.unpack_from(buffer, at + _FIELDS.size)[0] != crc32(buffer[at : at + _FIELDS.size]):
         return None
-    header = Header(*_FIELDS.unpack_from(buffer, at))
+    header = RecordHeader(*_FIELDS.unpack_from(buffer, at))
     return header if 0 < header.length <= DATA_BYTES_MAX else None
 
 
-def data_of(buffer: bytes | memoryview, at: int, header: Header) -> bytes | None:
+def read_data(buffer: bytes | memoryview, at: int, header: RecordHeader) -> bytes | None:
     """Return the data of the record at an offset, or None if it is truncated or fails its CRC."""
     start = at + HEADER_BYTES
     data = bytes(buffer[start : start + header.length])
     return data if len(data) == header.length and crc32(data) == header.data_crc else None
 
 
-def judge(buffer: bytes, at: int) -> tuple[State, Header | None]:
+def classify_record(buffer: bytes, at: int) -> tuple[RecordState, RecordHeader | None]:
     """Classify the record at offset `at`. Bytes beyond the end of `buffer` count as never written."""
     header = decode_header(buffer, at)
     if header is not None:
-        if data_of(buffer, at, header) is not None:
-            return State.GOOD, header
-        return (State.TORN if _is_body_torn(buffer, at, header) else State.DAMAGED), header
+        if read_data(buffer, at, header) is not None:
+            return RecordState.GOOD, header
+        return (RecordState.TORN if _is_body_torn(buffer, at, header) else RecordState.DAMAGED), header
     written = len(buffer.rstrip(b"\x00"))
     if written <= at:
-        return State.END, None
-    return (State.TORN if _is_header_torn(buffer, at, written) else State.DAMAGED), None
+        return RecordState.END, None
+    return (RecordState.TORN if _is_header_torn(buffer, at, written) else RecordState.DAMAGED), None
 
 
 def _is_header_torn(buffer: bytes, at: int, written: int) -> bool:
@@ -96,7 +96,7 @@ def _is_header_torn(buffer: bytes, at: int, written: int) -> bool:
     return any(part and not any(part) for part in parts)
 
 
-def _is_body_torn(buffer: bytes, at: int, header: Header) -> bool:
+def _is_body_torn(buffer: bytes, at: int, header: RecordHeader) -> bool:
     """Return whether the data is invalid because its end, or an entire sector of it, was never written."""
     end = at + header.record_bytes
     if end > len(buffer) or buffer[end - 1] == 0:
@@ -108,7 +108,7 @@ def _is_body_torn(buffer: bytes, at: int, header: Header) -> bool:
     )
 
 
-def find_witness(buffer: bytes, at: int, index: int) -> tuple[int, Header] | None:
+def find_witness(buffer: bytes, at: int, index: int) -> tuple[int, RecordHeader] | None:
     """Return the offset and header of the first intact record after `at` that shows `index` to be durable.
 
     Every offset is searched, because the length of the record at `at` may be corrupt. Runs in linear time.
@@ -116,13 +116,13 @@ def find_witness(buffer: bytes, at: int, index: int) -> tuple[int, Header] | Non
     written = buffer.rstrip(b"\x00") + b"\x00"
     # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
     marks = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
-    found: list[tuple[int, Header]] = []
+    found: list[tuple[int, RecordHeader]] = []
     for mark in marks:
         position = written.find(mark, at + 4)
         while position >= 0:
             start = position - 4
             header = decode_header(written, start) if start > at else None
-            if header is not None and header.durable >= index and data_of(written, start, header) is not None:
+            if header is not None and header.durable >= index and read_data(written, start, header) is not None:
                 found.append((start, header))
                 break
             position = written.find(mark, position + 1)

@@ -13,18 +13,18 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.checkpoint import checkpoints
+from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_storage.backends.lmdb import DATA_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
-from strongroom_storage.errors import StoreDamaged, StoreLocked
-from strongroom_storage.files import replace_file, sync_folder
+from strongroom_storage.errors import StoreCorrupt, StoreLocked
+from strongroom_storage.files import replace_file, sync_directory
 
 FORMAT: Final = 1
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 @dataclass(frozen=True, slots=True)
-class Marker:
+class StateMarker:
     """The state file left by the last process that opened the store."""
 
     boot: str
@@ -36,7 +36,7 @@ class Marker:
         return self.is_clean or (self.boot == boot and bool(boot))
 
 
-class Source(Enum):
+class StoreSource(Enum):
     """Where the live store comes from."""
 
     FRESH = "fresh"  # a new, empty store
@@ -45,34 +45,34 @@ class Source(Enum):
     JOURNAL = "journal"  # no checkpoint exists yet: the journal from its first entry
 
 
-def choose(
-    marker: Marker | None, boot: str, checkpoint: int | None, *, has_live: bool, journal_first: int | None
-) -> Source:
-    """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreDamaged.
+def choose_store_source(
+    marker: StateMarker | None, boot: str, checkpoint: int | None, *, has_live: bool, journal_first: int | None
+) -> StoreSource:
+    """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreCorrupt.
 
     `boot` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
     if has_live and marker is not None and marker.vouches(boot):
-        return Source.LIVE
+        return StoreSource.LIVE
     if checkpoint is not None:
         if journal_first is not None and journal_first > checkpoint + 1:
-            raise StoreDamaged(
+            raise StoreCorrupt(
                 f"the journal begins at {journal_first}, after the checkpoint at {checkpoint}: {_ADVICE}"
             )
-        return Source.CHECKPOINT
+        return StoreSource.CHECKPOINT
     if journal_first is None:
         if has_live or marker is not None:
-            raise StoreDamaged(f"the store was not closed cleanly, and there is no journal: {_ADVICE}")
-        return Source.FRESH
+            raise StoreCorrupt(f"the store was not closed cleanly, and there is no journal: {_ADVICE}")
+        return StoreSource.FRESH
     if journal_first != 1:
-        raise StoreDamaged(f"the journal begins at {journal_first} and there is no checkpoint before it: {_ADVICE}")
-    return Source.JOURNAL
+        raise StoreCorrupt(f"the journal begins at {journal_first} and there is no checkpoint before it: {_ADVICE}")
+    return StoreSource.JOURNAL
 
 
 _ADVICE: Final = "restore the whole storage folder from a copy, or restore a snapshot into an empty folder"
 
 
-class Folder:
+class StoreDirectory:
     """The directory of a durable store: `lock`, `state`, `store/`, `journal/`, `checkpoint-<index>/`.
 
     Opening it acquires the lock, which is released when the process exits. Raises StoreLocked.
@@ -80,7 +80,7 @@ class Folder:
 
     def __init__(self, path: Path) -> None:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        sync_folder(path.parent)
+        sync_directory(path.parent)
         self.path = path
         self.live = path / "store"
         self.journal = path / "journal"
@@ -91,37 +91,37 @@ class Folder:
             os.close(self._lock)
             raise StoreLocked(f"{path} is open in another process") from error
 
-    def prepare(self) -> tuple[Source, bool]:
+    def prepare(self) -> tuple[StoreSource, bool]:
         """Rebuild the live store if necessary. Return its source and whether the last shutdown was clean.
 
-        Raises StoreDamaged.
+        Raises StoreCorrupt.
         """
         marker = self.marker()
         names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
-        newest = max(checkpoints(self.path), default=None)
+        newest = max(list_checkpoints(self.path), default=None)
         has_live = (self.live / DATA_FILE).exists()
-        source = choose(marker, boot_id(), newest, has_live=has_live, journal_first=first)
-        if source is not Source.LIVE:
-            self._rebuild_live_store(None if newest is None else checkpoints(self.path)[newest])
+        source = choose_store_source(marker, read_boot_id(), newest, has_live=has_live, journal_first=first)
+        if source is not StoreSource.LIVE:
+            self._rebuild_live_store(None if newest is None else list_checkpoints(self.path)[newest])
         return source, marker is not None and marker.is_clean
 
-    def marker(self) -> Marker | None:
-        """Read the last process's marker, or return None if there is none. Raises StoreDamaged for a newer format."""
+    def marker(self) -> StateMarker | None:
+        """Read the last process's marker, or return None if there is none. Raises StoreCorrupt for a newer format."""
         try:
             stored = json.loads((self.path / "state").read_bytes())
-            marker = Marker(str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]))
+            marker = StateMarker(str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]))
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError):
-            return Marker("", is_clean=False)
+            return StateMarker("", is_clean=False)
         if marker.format > FORMAT:
-            raise StoreDamaged(f"{self.path} has format {marker.format}; this program knows {FORMAT}: use a newer one")
+            raise StoreCorrupt(f"{self.path} has format {marker.format}; this program knows {FORMAT}: use a newer one")
         return marker
 
     def mark(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
-        replace_file(self.path / "state", json.dumps(asdict(Marker(boot_id(), is_clean))).encode())
+        replace_file(self.path / "state", json.dumps(asdict(StateMarker(read_boot_id(), is_clean))).encode())
 
     def unlock(self) -> None:
         """Let another process open the store."""
@@ -136,10 +136,10 @@ class Folder:
             draft = self.live / "rebuilding"
             copy_file(checkpoint / DATA_FILE, draft)
             draft.rename(self.live / DATA_FILE)
-        sync_folder(self.live)
+        sync_directory(self.live)
 
 
-def boot_id() -> str:
+def read_boot_id() -> str:
     """Return the machine's boot ID, or an empty string if the kernel does not provide one."""
     try:
         return _BOOT_ID.read_text(encoding="ascii").strip()

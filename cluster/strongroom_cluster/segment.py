@@ -11,17 +11,17 @@ from struct import Struct
 from typing import Final
 from zlib import crc32
 
-from strongroom_cluster.errors import JournalDamaged
-from strongroom_storage.files import is_full
+from strongroom_cluster.errors import JournalCorrupt
+from strongroom_storage.files import is_disk_full_error
 
 MAGIC: Final = b"STRGJRNL"
 FORMAT: Final = 1
 _HEAD: Final = Struct(">8sIQ")
 _CRC: Final = Struct(">I")
-HEAD_BYTES: Final = _HEAD.size + _CRC.size
+HEADER_BYTES: Final = _HEAD.size + _CRC.size
 
 # The advice to operators in errors about corruption.
-ADVICE: Final = (
+CORRUPTION_ADVICE: Final = (
     "acknowledged writes may be lost, so the node does not start; restore the file, or the whole storage folder from a"
     " snapshot, or let the node rejoin its cluster with an empty folder"
 )
@@ -37,7 +37,7 @@ class Segment:
     size: int
 
 
-def segment_head(first: int) -> bytes:
+def build_segment_header(first: int) -> bytes:
     """Build the header of the segment that starts at index `first`."""
     head = _HEAD.pack(MAGIC, FORMAT, first)
     return head + _CRC.pack(crc32(head))
@@ -48,23 +48,25 @@ def segment_path(folder: Path, first: int) -> Path:
     return folder / f"{first:020d}.log"
 
 
-def segment_first(path: Path, buffer: bytes) -> int:
-    """Return a segment's first index. Raises JournalDamaged unless its header is valid and matches its name."""
-    if len(buffer) >= HEAD_BYTES and crc32(buffer[: _HEAD.size]) == _CRC.unpack_from(buffer, _HEAD.size)[0]:
+def read_first_index(path: Path, buffer: bytes) -> int:
+    """Return a segment's first index. Raises JournalCorrupt unless its header is valid and matches its name."""
+    if len(buffer) >= HEADER_BYTES and crc32(buffer[: _HEAD.size]) == _CRC.unpack_from(buffer, _HEAD.size)[0]:
         magic, version, first = _HEAD.unpack_from(buffer)
         if magic == MAGIC and version == FORMAT and path.stem == f"{first:020d}":
             return int(first)
-    raise JournalDamaged(f"{path}: the head of the segment, at offset 0, is damaged or of another format: {ADVICE}")
+    raise JournalCorrupt(
+        f"{path}: the head of the segment, at offset 0, is damaged or of another format: {CORRUPTION_ADVICE}"
+    )
 
 
-def name_index(path: Path) -> int:
-    """Parse the index in a segment's file name. Raises JournalDamaged for an invalid name."""
+def parse_name_index(path: Path) -> int:
+    """Parse the index in a segment's file name. Raises JournalCorrupt for an invalid name."""
     if not (path.stem.isascii() and path.stem.isdecimal()):
-        raise JournalDamaged(f"{path} is not a segment of the journal; move it away")
+        raise JournalCorrupt(f"{path} is not a segment of the journal; move it away")
     return int(path.stem)
 
 
-def cut_tail(path: Path, at: int, size: int) -> int:
+def truncate_segment(path: Path, at: int, size: int) -> int:
     """Durably zero a segment from offset `at` on. Return the file's size, which shrinks if the disk is full."""
     file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
@@ -72,7 +74,7 @@ def cut_tail(path: Path, at: int, size: int) -> int:
         try:
             os.posix_fallocate(file, 0, size)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             os.ftruncate(file, at)
             size = at

@@ -3,11 +3,11 @@
 from typing import Final
 
 # How many recent observations are retained for quantiles. Must be a power of two.
-RING: Final = 1024
-_MASK: Final = RING - 1
+RING_SIZE: Final = 1024
+_MASK: Final = RING_SIZE - 1
 
 
-class Ring:
+class ObservationRing:
     """The count and sum of all observations, and a ring buffer of the latest ones."""
 
     __slots__ = ("_values", "count", "total")
@@ -15,7 +15,7 @@ class Ring:
     def __init__(self) -> None:
         self.count = 0
         self.total = 0.0
-        self._values = [0.0] * RING
+        self._values = [0.0] * RING_SIZE
 
     def observe(self, value: float) -> None:
         """Record an observation."""
@@ -24,6 +24,6 @@ class Ring:
         self._values[count & _MASK] = value
 
     def newest(self, count: int) -> list[float]:
-        """Return the latest `count` observations, at most `RING`, oldest first."""
-        kept = min(count, self.count, RING)
+        """Return the latest `count` observations, at most `RING_SIZE`, oldest first."""
+        kept = min(count, self.count, RING_SIZE)
         return [self._values[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]

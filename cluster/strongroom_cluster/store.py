@@ -10,18 +10,18 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, MemoryJournal
 from strongroom_cluster.local import LocalLog
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.recovery import Folder, Source
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.recovery import StoreDirectory, StoreSource
 from strongroom_storage.backend import Backend
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("strongroom.store")
 
@@ -32,12 +32,12 @@ def _ignore_failure(_error: BaseException) -> None:
     pass
 
 
-class Files:
+class StoreFiles:
     """The open files of a durable store. A store with an external log has no journal and no checkpoints."""
 
     def __init__(
         self,
-        folder: Folder,
+        folder: StoreDirectory,
         backend: LMDBBackend,
         journal: FileJournal | None = None,
         checkpointer: Checkpointer | None = None,
@@ -72,10 +72,12 @@ class Files:
             self.folder.unlock()
 
 
-class Store:
+class LocalStore:
     """The storage of a single node. Create it with `open_store`, call `start` before use and `close` after."""
 
-    def __init__(self, backend: Backend, log: LocalLog, clock: Callable[[], float], files: Files | None = None) -> None:
+    def __init__(
+        self, backend: Backend, log: LocalLog, clock: Callable[[], float], files: StoreFiles | None = None
+    ) -> None:
         self.backend = backend
         self.log = log
         self.group = GroupCommit(log, shortage=lambda: _SHORTAGE)
@@ -94,13 +96,13 @@ class Store:
         return None if self._files is None else self._files.backend
 
     async def start(self) -> None:
-        """Replay the journal and accept writes. Raises StoreDamaged if the journal is corrupt."""
+        """Replay the journal and accept writes. Raises StoreCorrupt if the journal is corrupt."""
         try:
             await self.log.start()
             if self._files is not None:
                 self._files.watch_memory()
-        except JournalDamaged as error:
-            raise StoreDamaged(str(error)) from error
+        except JournalCorrupt as error:
+            raise StoreCorrupt(str(error)) from error
 
     async def close(self) -> None:
         """Finish queued writes, wipe all keys and release the files. Idempotent."""
@@ -114,7 +116,7 @@ class Store:
         if self._files is None:
             self.backend.close()
         else:
-            await self._files.close(is_clean=is_clean and self.log.state is not Leadership.FAILED)
+            await self._files.close(is_clean=is_clean and self.log.state is not LeadershipState.FAILED)
 
 
 def open_store(
@@ -123,21 +125,21 @@ def open_store(
     on_failure: Callable[[BaseException], None] = _ignore_failure,
     clock: Callable[[], float] = time.time,
     checkpoint_bytes_min: int = JOURNAL_BYTES_MIN,
-) -> Store:
+) -> LocalStore:
     """Open or create the store in a directory. With None, create an in-memory store that `close` discards.
 
     `on_failure` is called once, on the event loop, if the log fails; no further writes are possible and the node should
-    stop. Raises StoreLocked, or StoreDamaged with the file name and the remedy.
+    stop. Raises StoreLocked, or StoreCorrupt with the file name and the remedy.
     """
     if path is None:
         memory = InmemBackend()
-        return Store(memory, LocalLog(MemoryJournal(), StateMachine(memory), on_failure), clock)
-    folder = Folder(path)
+        return LocalStore(memory, LocalLog(MemoryJournal(), StateMachine(memory), on_failure), clock)
+    folder = StoreDirectory(path)
     try:
         backend, journal = _open_files(folder)
-    except JournalDamaged as error:
+    except JournalCorrupt as error:
         folder.unlock()
-        raise StoreDamaged(str(error)) from error
+        raise StoreCorrupt(str(error)) from error
     except BaseException:
         folder.unlock()
         raise
@@ -145,26 +147,26 @@ def open_store(
     log = LocalLog(journal, machine, on_failure)
     checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, pace=log.pace)
     log.after_apply(checkpointer.after_apply)
-    return Store(backend, log, clock, Files(folder, backend, journal, checkpointer))
+    return LocalStore(backend, log, clock, StoreFiles(folder, backend, journal, checkpointer))
 
 
-def _open_files(folder: Folder) -> tuple[LMDBBackend, FileJournal]:
-    """Open the live store and the journal, and check that they match. Raises StoreDamaged or JournalDamaged."""
+def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
+    """Open the live store and the journal, and check that they match. Raises StoreCorrupt or JournalCorrupt."""
     source, was_clean = folder.prepare()
-    if source in {Source.CHECKPOINT, Source.JOURNAL}:
+    if source in {StoreSource.CHECKPOINT, StoreSource.JOURNAL}:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
-    if source is Source.FRESH:
+    if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
         FileJournal(folder.journal, create=True).close()
     with ExitStack() as undo:
         backend = LMDBBackend(folder.live)
         undo.callback(backend.close)
         applied = StateMachine(backend).applied_index
-        trusted = applied if source is Source.LIVE else 0
+        trusted = applied if source is StoreSource.LIVE else 0
         journal = FileJournal(folder.journal, trusted_index=trusted, rewrite=not was_clean)
         undo.callback(journal.close)
         if journal.last_index < applied:
-            raise StoreDamaged(
+            raise StoreCorrupt(
                 f"{folder.journal} ends at {journal.last_index}, but {folder.live} has applied {applied}: files are"
                 " missing; restore the whole storage folder from a copy, or restore a snapshot into an empty folder"
             )

@@ -9,7 +9,7 @@ SYNCS_REMEMBERED: Final = 256
 MEAN_SECONDS_MAX: Final = 0.002
 
 
-class Pace:
+class SyncSpeed:
     """The durations of recent syncs.
 
     `is_shared` is true while a checkpoint is being written, which delays syncs on any disk.

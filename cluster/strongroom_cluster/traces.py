@@ -13,19 +13,19 @@ from typing import Final, NamedTuple
 
 from strongroom_storage.log import Operation
 
-SIGNED: Final = b"request/\x00"
+REQUEST_TAG_PREFIX: Final = b"request/\x00"
 """The prefix of the keys that tag a request. No real key contains NUL after its first byte."""
 
-SIGNING: Final = 2
+FIRST_TAGGING_FORMAT: Final = 2
 """The first format whose active nodes tag requests. Until all members support it, a missing tag proves nothing."""
 
 
-def signature(request: str, count: int) -> Operation:
+def build_request_tag(request: str, count: int) -> Operation:
     """Return the operation that tags the preceding `count` operations as belonging to a request."""
-    return SIGNED + f"{request}/{count}".encode(), None
+    return REQUEST_TAG_PREFIX + f"{request}/{count}".encode(), None
 
 
-class Written(NamedTuple):
+class TracedWrite(NamedTuple):
     """A transaction of a request: the index of its log entry, and the keys that it wrote or deleted, in order."""
 
     entry: int
@@ -34,10 +34,10 @@ class Written(NamedTuple):
 
 class _Trace(NamedTuple):
     lead: int
-    written: list[Written]
+    written: list[TracedWrite]
 
 
-class Traces:
+class RequestTraces:
     """The traces of the requests that this node has forwarded and is waiting for."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class Traces:
         """Stop tracing a request that has completed or was abandoned."""
         self._sent.pop(request.encode(), None)
 
-    def found(self, request: str) -> list[Written] | None:
+    def found(self, request: str) -> list[TracedWrite] | None:
         """Return all transactions that a request has written, or None if that is unknown or not yet final."""
         trace = self._sent.get(request.encode())
         return trace.written if trace is not None and trace.lead < self._lead else None
@@ -68,12 +68,12 @@ class Traces:
         if not self._sent:
             return
         for at, key in enumerate(keys):
-            if key is not None and key.startswith(SIGNED):
-                request, _, count = key[len(SIGNED) :].rpartition(b"/")
+            if key is not None and key.startswith(REQUEST_TAG_PREFIX):
+                request, _, count = key[len(REQUEST_TAG_PREFIX) :].rpartition(b"/")
                 trace = self._sent.get(request)
                 if trace is not None:
                     own = keys[at - int(count) : at]
-                    trace.written.append(Written(index, tuple(one.decode() for one in own if one is not None)))
+                    trace.written.append(TracedWrite(index, tuple(one.decode() for one in own if one is not None)))
 
     def lose(self) -> None:
         """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""

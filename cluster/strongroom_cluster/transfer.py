@@ -8,62 +8,62 @@ from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple
 
-from strongroom_cluster.archive.layout import belongs
-from strongroom_cluster.checkpoint import PREFIX
+from strongroom_cluster.archive.layout import is_archived
+from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.raft.snapshot import Moment
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.raft.snapshot import ReadView
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.entry import APPLIED_KEY
 from strongroom_storage.errors import StorageError
-from strongroom_storage.files import sync_folder
+from strongroom_storage.files import sync_directory
 
 _APPLIED: Final = Struct(">QQ")
 _RUN_RECORDS: Final = 256
 _DRAFT: Final = "arriving"
 
 
-class TransferRefused(StorageError):
+class TransferRejected(StorageError):
     """The state cannot be read from the source or written to the destination. Nothing was changed."""
 
 
-class State(NamedTuple):
+class ExportedState(NamedTuple):
     """The entire stored state as of the entry with index `at` and term `term`."""
 
-    moment: Moment
+    moment: ReadView
     at: int
     term: int
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate in key order over the records that are independent of the storage type."""
-        return (item for item in self.moment.items() if belongs(item[0]))
+        return (item for item in self.moment.items() if is_archived(item[0]))
 
 
 @contextmanager
-def held(backend: LMDBBackend) -> Iterator[State]:
+def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
     at, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
     moment = backend.moment()
     try:
-        yield State(moment, at, term)
+        yield ExportedState(moment, at, term)
     finally:
         moment.close()
 
 
-def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
+def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ()) -> None:
     """Create a journal-based storage in an empty directory. `own` holds records specific to that storage.
 
-    The journal starts after the state, so a checkpoint is created too. Raises TransferRefused or StoreLocked.
+    The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.
     """
-    folder = Folder(path)
+    folder = StoreDirectory(path)
     try:
         draft = path / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
         if others := sorted(entry.name for entry in path.iterdir() if entry.name not in _EMPTY):
-            raise TransferRefused(f"{path} is not empty: it has {', '.join(others[:5])}; name an empty folder")
-        live, checkpoint = draft / "store", draft / f"{PREFIX}{state.at:020d}"
+            raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; name an empty folder")
+        live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
         for made in (live, checkpoint):
             made.mkdir(mode=0o700, parents=True)
         _write_store(live, state, own)
@@ -72,7 +72,7 @@ def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
         journal.reset(state.at)
         journal.close()
         for made in (live, checkpoint, draft):
-            sync_folder(made)
+            sync_directory(made)
         # Move the live store last, so that an incomplete directory fails to open with a clear error.
         for made in (draft / "journal", checkpoint, live):
             made.rename(path / made.name)
@@ -85,7 +85,7 @@ def fill_folder(path: Path, state: State, own: Sequence[Change] = ()) -> None:
 _EMPTY: Final = frozenset({"lock", "node-id", "lost+found"})
 
 
-def _write_store(folder: Path, state: State, own: Sequence[Change]) -> None:
+def _write_store(folder: Path, state: ExportedState, own: Sequence[Change]) -> None:
     store = LMDBBackend(folder)
     try:
         records = state.records()

@@ -1,7 +1,7 @@
 """Track what a request has written, and which uncommitted writes it has read.
 
-The request handler sets `CURRENT` for its task. A request that has written nothing may be retried on another node. One
-that has written, or whose writes have an unknown outcome, must not be: it could take effect twice.
+The request handler sets `CURRENT_WRITES` for its task. A request that has written nothing may be retried on another
+node. One that has written, or whose writes have an unknown outcome, must not be: it could take effect twice.
 
 A transaction also sees other requests' uncommitted writes. If it writes, the log guarantees that it commits only if
 they do. If it does not write, as when it fails with "already exists", its response must wait until they commit.
@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StorageError
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 
 @dataclass(slots=True)
-class Changes:
+class RequestWrites:
     """The writes of one request. `index` is that of its latest committed write, or 0.
 
     `era` is the log's era when the request started. If the era changes, everything that the request read is stale.
@@ -28,7 +28,7 @@ class Changes:
     pending: int = 0
     is_uncertain: bool = False
     has_acted: bool = False
-    basis: Ticket | None = None
+    basis: WriteFuture | None = None
     """The latest write that was in flight when this request opened a transaction."""
     request: str = ""
     """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
@@ -40,13 +40,13 @@ class Changes:
         """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
         return not (self.index or self.pending or self.is_uncertain or self.has_acted)
 
-    def follow(self, ticket: Ticket) -> None:
+    def follow(self, ticket: WriteFuture) -> None:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
         ticket.on_settled(lambda: self._record_outcome(ticket))
 
-    def look_over(self, newest: Ticket) -> None:
+    def look_over(self, newest: WriteFuture) -> None:
         """Record that a new transaction sees all writes up to `newest`.
 
         Raises NotActive if an earlier transaction saw a write that failed, because nothing derived from it may be
@@ -77,7 +77,7 @@ class Changes:
                 raise
             raise NotActive("a write that this answer rests on was refused or lost") from error
 
-    def _record_outcome(self, ticket: Ticket) -> None:
+    def _record_outcome(self, ticket: WriteFuture) -> None:
         self.pending -= 1
         if ticket.error is None:
             self.index = max(self.index, ticket.result())
@@ -85,18 +85,18 @@ class Changes:
             self.is_uncertain = self.is_uncertain or isinstance(ticket.error, CommitUnknown)
 
 
-CURRENT: Final[ContextVar[Changes | None]] = ContextVar("changes", default=None)
+CURRENT_WRITES: Final[ContextVar[RequestWrites | None]] = ContextVar("changes", default=None)
 
 
-async def stand() -> None:
+async def wait_for_seen_writes() -> None:
     """Wait until all writes that the current request has seen are committed and applied."""
-    changes = CURRENT.get()
+    changes = CURRENT_WRITES.get()
     if changes is not None:
         await changes.stand()
 
 
-def note_act() -> None:
+def record_side_effect() -> None:
     """Mark the current request as having a side effect outside the store, such as a membership change."""
-    changes = CURRENT.get()
+    changes = CURRENT_WRITES.get()
     if changes is not None:
         changes.has_acted = True

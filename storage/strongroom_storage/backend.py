@@ -8,10 +8,10 @@ Seek = Callable[[bytes], bytes | None]
 
 # Starts a scan at the first key at or after the given key. The returned function takes a count and returns the next
 # batch of at most that many keys. Valid until the next `apply`.
-Run = Callable[[bytes], Callable[[int], list[bytes]]]
+KeyScanner = Callable[[bytes], Callable[[int], list[bytes]]]
 
-# Like `Run`, but returns (key, record) pairs.
-RunRecords = Callable[[bytes], Callable[[int], list[tuple[bytes, bytes]]]]
+# Like `KeyScanner`, but returns (key, record) pairs.
+RecordScanner = Callable[[bytes], Callable[[int], list[tuple[bytes, bytes]]]]
 
 # Returns the record stored under a key, or None.
 Get = Callable[[bytes], bytes | None]

@@ -13,8 +13,8 @@ VALUE_BYTES_MAX: Final = 1 << 20  # Vault's max_entry_size default.
 TRANSACTION_BYTES_MAX: Final = 8 << 20  # One journal record and one network frame must hold it.
 
 INDEX: Final = Struct(">Q")
-FLAGS_AT: Final = INDEX.size
-BODY_AT: Final = FLAGS_AT + 1
+FLAGS_OFFSET: Final = INDEX.size
+BODY_OFFSET: Final = FLAGS_OFFSET + 1
 
 # The flags identify how the body is encrypted. A reader expects one kind and rejects the others, so that a record
 # forged with disk access is never mistaken for one that the keyring authenticated.
@@ -34,7 +34,7 @@ KEYRING_KEY: Final = b"core/keyring"
 _BOOTSTRAP: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
 
 
-def key_bytes(path: str) -> bytes:
+def encode_key(path: str) -> bytes:
     """Validate a path and encode it as a storage key. Raises KeyTooLong or KeyInvalid."""
     try:
         key = path.encode()
@@ -57,23 +57,23 @@ def is_bootstrap(key: bytes) -> bool:
     return key.startswith(_BOOTSTRAP)
 
 
-def value_key(path: str) -> bytes:
+def encode_value_key(path: str) -> bytes:
     """Return the storage key for an encrypted value. Raises KeyInvalid or KeyTooLong."""
-    key = key_bytes(path)
+    key = encode_key(path)
     if is_bootstrap(key):
         raise KeyInvalid("this key is kept for records that are readable while sealed")
     return key
 
 
-def plain_key(path: str) -> bytes:
+def encode_plain_key(path: str) -> bytes:
     """Return the storage key for a record that is readable while sealed. Raises KeyInvalid or KeyTooLong."""
-    key = key_bytes(path)
+    key = encode_key(path)
     if not is_bootstrap(key) or key == KEYRING_KEY:
         raise KeyInvalid("this key is not for plain records")
     return key
 
 
-def record_index(record: bytes) -> int:
+def read_record_index(record: bytes) -> int:
     """Return the index of a record's last change."""
     index: int = INDEX.unpack_from(record)[0]
     return index

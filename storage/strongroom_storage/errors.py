@@ -73,7 +73,7 @@ class KeyTermExhausted(StorageError):
     """A key term has reached the encryption limit of AES-GCM; the keyring must be rotated."""
 
 
-class StoreDamaged(StorageError):
+class StoreCorrupt(StorageError):
     """The data on disk is corrupt. The message names the file and the remedy."""
 
 

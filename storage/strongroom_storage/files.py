@@ -13,7 +13,7 @@ from strongroom_storage.errors import StoreFull
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
-def is_full(error: BaseException | None) -> bool:
+def is_disk_full_error(error: BaseException | None) -> bool:
     """Return whether an error only indicates a lack of space."""
     return isinstance(error, StoreFull) or (isinstance(error, OSError) and error.errno in _FULL)
 
@@ -24,7 +24,7 @@ def free_bytes(folder: Path) -> int:
     return space.f_bavail * space.f_frsize
 
 
-def has_room(folder: Path, size: int) -> bool:
+def has_space_for(folder: Path, size: int) -> bool:
     """Return whether a file of `size` bytes fits in the directory. Raises OSError for other failures."""
     if free_bytes(folder) < size:
         return False
@@ -37,13 +37,13 @@ def has_room(folder: Path, size: int) -> bool:
             os.close(handle)
             probe.unlink(missing_ok=True)
     except OSError as error:
-        if is_full(error):
+        if is_disk_full_error(error):
             return False
         raise
     return True
 
 
-def sync_folder(folder: Path) -> None:
+def sync_directory(folder: Path) -> None:
     """Sync a directory so that its entries are durable."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
@@ -52,7 +52,7 @@ def sync_folder(folder: Path) -> None:
         os.close(handle)
 
 
-def open_below(root: Path, parts: Iterable[str]) -> int:
+def open_subdirectory(root: Path, parts: Iterable[str]) -> int:
     """Open a directory under `root` and return its descriptor. Missing directories are created with mode 0700.
 
     Each component is opened relative to its parent's descriptor without following symlinks, so an attacker cannot swap
@@ -84,15 +84,15 @@ def replace_file(path: Path, content: bytes) -> None:
     draft.unlink(missing_ok=True)  # a file left by a crash may have another mode, or be a symlink
     handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
-        write_whole(handle, content, 0)
+        write_all(handle, content, 0)
         os.fsync(handle)
     finally:
         os.close(handle)
     draft.replace(path)
-    sync_folder(path.parent)
+    sync_directory(path.parent)
 
 
-def write_whole(handle: int, content: bytes, at: int) -> None:
+def write_all(handle: int, content: bytes, at: int) -> None:
     """Write all of `content` at an offset. A full disk can cause a short write and fail only on the next call."""
     written = 0
     while written < len(content):

@@ -7,8 +7,8 @@ Leaf names are read in batches ("runs") if the store supports it, because one se
 from bisect import bisect_left
 from operator import itemgetter
 
-from strongroom_storage.backend import Run, RunRecords, Seek
-from strongroom_storage.entry import record_index
+from strongroom_storage.backend import KeyScanner, RecordScanner, Seek
+from strongroom_storage.entry import read_record_index
 from strongroom_storage.errors import KeyTooLong
 
 _PAST_FOLDER = b"0"
@@ -23,7 +23,9 @@ _RUN_KEYS_MAX = 64  # the last batch overshoots by half of this on average, and 
 _RUN_AFTER = 2
 
 
-def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, run: Run | None = None) -> list[str]:
+def list_page(
+    seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, run: KeyScanner | None = None
+) -> list[str]:
     """Return the sorted names directly under `prefix` that follow `after`: keys as `a`, directories as `dir/`.
 
     Returns at most `limit` names unless it is negative. Costs at most one seek per name, whatever the size of the
@@ -53,7 +55,7 @@ def list_page(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1, ru
     return names
 
 
-def _append_batches(run: Run, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
+def _append_batches(run: KeyScanner, prefix: bytes, position: bytes, names: list[str], limit: int) -> bytes:
     """Append names from `position` up to a subdirectory, the end or the limit. Return the position to resume at."""
     end = prefix[:-1] + _PAST_FOLDER if prefix else b"\xff"
     following, tail_of, count = run(position), itemgetter(slice(len(prefix), None)), _RUN_KEYS_MIN
@@ -90,7 +92,7 @@ def walk(seek: Seek, prefix: bytes, after: bytes = b"", limit: int = -1) -> list
     return keys
 
 
-def count(run: Run, prefix: bytes) -> int:
+def count(run: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
     total, following, end = 0, run(prefix), prefix[:-1] + _PAST_FOLDER
     while True:
@@ -100,7 +102,7 @@ def count(run: Run, prefix: bytes) -> int:
             return total
 
 
-def indexes(run: RunRecords, prefix: bytes) -> dict[str, int]:
+def map_record_indexes(run: RecordScanner, prefix: bytes) -> dict[str, int]:
     """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
     found: dict[str, int] = {}
     skip, following = len(prefix), run(prefix)
@@ -109,12 +111,12 @@ def indexes(run: RunRecords, prefix: bytes) -> dict[str, int]:
         for key, record in records:
             if not key.startswith(prefix):
                 return found
-            found[key[skip:].decode()] = record_index(record)
+            found[key[skip:].decode()] = read_record_index(record)
         if len(records) < _RUN_KEYS_MAX:
             return found
 
 
-def page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
+def encode_page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]:
     """Return the encoded key prefix of the directory `path` and the encoded name `after`. Raises KeyTooLong."""
     folder = (prefix + path).encode("utf-8", "surrogatepass")
     if folder and not folder.endswith(b"/"):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 # (key, flags byte | body), or (key, None) to delete. The log assigns the record's index.
 Operation = tuple[bytes, bytes | None]
@@ -21,7 +21,7 @@ class WriteLog(Protocol):
         """Raise NotActive, LogBusy or LogFailed if a transaction opened now could not be queued."""
         ...
 
-    def submit(self, operations: Sequence[Operation]) -> Ticket:
+    def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         """Queue one transaction. Transactions execute in the order of the calls.
 
         The ticket resolves to the index once the change is durable and applied on this node. It fails with

@@ -52,7 +52,7 @@ class Overlay:
         return self._order[at] if at < len(self._order) else None
 
 
-def merged(base: Seek, *overlays: Overlay) -> Seek:
+def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:
     """Return a seek function over a store and its overlays. Earlier overlays take precedence."""
 
     def seek(position: bytes) -> bytes | None:

@@ -15,7 +15,7 @@ Decoded = tuple[str, bytes, Callable[[bytes], Any], Any]
 _NO_EPOCH: Final = -1
 
 
-class CheckedCache:
+class RecordCache:
     """A bounded map from path to (epoch of the last check, record index, decoder, object).
 
     An entry is used only if its index has been compared with the store in the current epoch, so it is never stale. When

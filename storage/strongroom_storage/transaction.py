@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
-from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, key_bytes, value_key
+from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, encode_key, encode_value_key
 from strongroom_storage.errors import TransactionClosed, ValueTooLarge
-from strongroom_storage.overlay import Overlay, merged
+from strongroom_storage.overlay import Overlay, merge_seekers
 from strongroom_storage.record_cache import Decoded
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier
@@ -32,7 +32,7 @@ class _Work:
         self.decoded: list[Decoded] = []
         self.bytes = 0
         self.is_open = False
-        self.committed: Ticket | None = None
+        self.committed: WriteFuture | None = None
 
 
 class Transaction:
@@ -77,7 +77,7 @@ class Transaction:
     def get(self, path: str) -> bytes | None:
         """Return the value at a path as this transaction sees it, or None."""
         self._require_open()
-        key = key_bytes(self._prefix + path)
+        key = encode_key(self._prefix + path)
         for overlay in (self._work.writes, self._barrier.in_flight):
             if key in overlay.values:
                 return overlay.values[key]
@@ -96,16 +96,16 @@ class Transaction:
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
-        return listing.list_page(self._create_seeker(), *listing.page_start(self._prefix, path, after), limit)
+        return listing.list_page(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List keys like `StorageView.walk`, including unapplied writes."""
-        return listing.walk(self._create_seeker(), *listing.page_start(self._prefix, path, after), limit)
+        return listing.walk(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
 
     def unapplied(self, folder: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
         self._require_open()
-        prefix, _ = listing.page_start(self._prefix, folder, "")
+        prefix, _ = listing.encode_page_start(self._prefix, folder, "")
         overlays = (self._work.writes, self._barrier.in_flight)
         return sorted({key for overlay in overlays for key in listing.walk(overlay.seek, prefix)})
 
@@ -155,7 +155,7 @@ class Transaction:
 
     def _write(self, path: str, value: bytes | None) -> None:
         self._require_open()
-        key = value_key(self._prefix + path)
+        key = encode_value_key(self._prefix + path)
         work = self._work
         work.bytes += len(key) + (0 if value is None else len(value))
         if work.bytes > TRANSACTION_BYTES_MAX:
@@ -164,7 +164,7 @@ class Transaction:
 
     def _create_seeker(self) -> Seek:
         self._require_open()
-        return merged(self._barrier.backend.seeker(), self._work.writes, self._barrier.in_flight)
+        return merge_seekers(self._barrier.backend.seeker(), self._work.writes, self._barrier.in_flight)
 
     def _require_open(self) -> None:
         if not self._work.is_open:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.barrier.frame import OVERHEAD_BYTES
-from strongroom_storage.entry import BODY_AT, key_bytes, record_index
+from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
@@ -44,19 +44,19 @@ class StorageView:
 
     def get(self, path: str) -> bytes | None:
         """Return the value at a path, or None. Raises FrameInvalid if the record cannot be decrypted."""
-        return self._barrier.read(key_bytes(self.prefix + path))
+        return self._barrier.read(encode_key(self.prefix + path))
 
     def index_of(self, path: str) -> int:
         """Return the index of a path's last change, or 0 if it is absent. Nothing is decrypted."""
         self._barrier.require_unsealed()
-        record = self._backend.get(key_bytes(self.prefix + path))
-        return 0 if record is None else record_index(record)
+        record = self._backend.get(encode_key(self.prefix + path))
+        return 0 if record is None else read_record_index(record)
 
     def size_of(self, path: str) -> int:
         """Return the size in bytes of the value at a path, or -1 if it is absent. Nothing is decrypted."""
         self._barrier.require_unsealed()
-        record = self._backend.get(key_bytes(self.prefix + path))
-        return -1 if record is None else len(record) - BODY_AT - OVERHEAD_BYTES
+        record = self._backend.get(encode_key(self.prefix + path))
+        return -1 if record is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
 
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value, cached while its record is unchanged. Treat it as immutable.
@@ -74,7 +74,7 @@ class StorageView:
                 value: T = entry[3]
                 return value
             record = backend.get(full.encode())
-            if record is not None and record_index(record) == entry[1]:
+            if record is not None and read_record_index(record) == entry[1]:
                 self._cached[full] = (backend.epoch, entry[1], decode, entry[3])
                 kept: T = entry[3]
                 return kept
@@ -86,13 +86,13 @@ class StorageView:
 
     def _decode_and_cache(self, full: str, decode: Callable[[bytes], T]) -> T | None:
         self._barrier.require_unsealed()
-        key = key_bytes(full)
+        key = encode_key(full)
         record = self._backend.get(key)
         if record is None:
             self._barrier.checked.miss(full, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
-        self._barrier.checked.store(full, self._backend.epoch, record_index(record), decode, value)
+        self._barrier.checked.store(full, self._backend.epoch, read_record_index(record), decode, value)
         return value
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
@@ -102,13 +102,13 @@ class StorageView:
         """
         self._barrier.require_unsealed()
         backend = self._backend
-        start = listing.page_start(self.prefix, path, after)
+        start = listing.encode_page_start(self.prefix, path, after)
         return listing.list_page(backend.seeker(), *start, limit, backend.run)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """Return up to `limit` sorted keys at any depth under a path that follow `after`, relative to the path."""
         self._barrier.require_unsealed()
-        return listing.walk(self._backend.seeker(), *listing.page_start(self.prefix, path, after), limit)
+        return listing.walk(self._backend.seeker(), *listing.encode_page_start(self.prefix, path, after), limit)
 
     def all_read(self, number: int) -> bool:
         """Return whether all nodes of the cluster can read format `number`. During an upgrade, some may not.
@@ -124,8 +124,8 @@ class StorageView:
         """
         self._barrier.require_unsealed()
         store, found = self._barrier.keys.replacements, {}
-        start = listing.page_start(self.prefix, folder, "")[0]
-        for path, index in listing.indexes(self._backend.run_records, start).items():
+        start = listing.encode_page_start(self.prefix, folder, "")[0]
+        for path, index in listing.map_record_indexes(self._backend.run_records, start).items():
             entry = known.get(path)
             if entry is None or entry.changed != index or entry.store != store:
                 entry = Known(store, index, decode(self.get(folder + path) or b""))
@@ -135,7 +135,7 @@ class StorageView:
     def count(self, folder: str) -> int:
         """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
-        return listing.count(self._backend.run, listing.page_start(self.prefix, folder, "")[0])
+        return listing.count(self._backend.run, listing.encode_page_start(self.prefix, folder, "")[0])
 
     def within(self, path: str) -> "StorageView":
         """Return a nested view. `path` must end with a slash."""

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Generator
 
 
-class Ticket:
+class WriteFuture:
     """A future that resolves once, to an index or an error, then runs its callbacks in order and wakes its waiters.
 
     It can be awaited any number of times. Canceling a waiter affects neither the write nor other waiters.

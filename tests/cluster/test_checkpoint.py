@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from strongroom_cluster import checkpoint
-from strongroom_cluster.checkpoint import PREFIX, Checkpointer, checkpoints, make_checkpoint
+from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, Checkpointer, create_checkpoint, list_checkpoints
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.sync_speed import Pace
+from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_copy import Snapshot
+from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def store(tmp_path: Path):
     backend.close()
 
 
-def full(_self: Snapshot, target: Path, _is_stopping: object = None) -> bool:
+def full(_self: LMDBSnapshot, target: Path, _is_stopping: object = None) -> bool:
     target.write_bytes(bytes(1000))
     raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -40,29 +40,29 @@ async def test_a_full_disk_is_tried_again_after_a_while(tmp_path: Path, store, m
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, bytes_min=0)
     checkpointer._due = 0
     with monkeypatch.context() as patch:
-        patch.setattr(Snapshot, "copy_to", full)
+        patch.setattr(LMDBSnapshot, "copy_to", full)
         checkpointer.after_apply(20)
         while checkpointer._running is not None:
             await asyncio.sleep(0.001)
     assert not (tmp_path / "new-checkpoint").exists()
-    assert not checkpoints(tmp_path)
+    assert not list_checkpoints(tmp_path)
     checkpointer.after_apply(20)
     assert checkpointer._running is None
     clock[0] += checkpoint.RETRY_SECONDS
     checkpointer.after_apply(20)
     while checkpointer._running is not None:
         await asyncio.sleep(0.001)
-    assert list(checkpoints(tmp_path)) == [20]
+    assert list(list_checkpoints(tmp_path)) == [20]
     await checkpointer.close()
 
 
 @pytest.mark.parametrize("fails", [False, True])
 async def test_meanwhile_no_sync_is_waited_for_on_the_event_loop(tmp_path: Path, store, monkeypatch, fails) -> None:
     backend, machine, journal = store
-    pace = Pace()
+    pace = SyncSpeed()
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, pace=pace)
     if fails:
-        monkeypatch.setattr(Snapshot, "copy_to", full)
+        monkeypatch.setattr(LMDBSnapshot, "copy_to", full)
     assert not pace.is_slow
     checkpointer.begin()
     assert pace.is_slow
@@ -77,13 +77,13 @@ def test_a_newer_checkpoint_stays(tmp_path: Path, store) -> None:
     """A snapshot of another node was installed while the copy was being made."""
     backend, _, _ = store
     for index in (7, 50):
-        folder = tmp_path / f"{PREFIX}{index:020d}"
+        folder = tmp_path / f"{CHECKPOINT_PREFIX}{index:020d}"
         folder.mkdir()
         (folder / DATA_FILE).write_bytes(b"x")
     snapshot = backend.snapshot()
-    assert make_checkpoint(tmp_path, snapshot, 20, bool)
+    assert create_checkpoint(tmp_path, snapshot, 20, bool)
     snapshot.release()
-    assert sorted(checkpoints(tmp_path)) == [20, 50]
+    assert sorted(list_checkpoints(tmp_path)) == [20, 50]
 
 
 def test_a_checkpoint_of_the_same_moment_is_never_gone(tmp_path: Path, store, monkeypatch) -> None:
@@ -91,11 +91,11 @@ def test_a_checkpoint_of_the_same_moment_is_never_gone(tmp_path: Path, store, mo
     backend, _, _ = store
     for _ in range(2):
         snapshot = backend.snapshot()
-        assert make_checkpoint(tmp_path, snapshot, 20, bool)
+        assert create_checkpoint(tmp_path, snapshot, 20, bool)
         snapshot.release()
 
         def interrupted(_self: Path, _target: Path) -> None:
             raise OSError(errno.EIO, "the machine stops here")
 
         monkeypatch.setattr(Path, "rename", interrupted)
-    assert list(checkpoints(tmp_path)) == [20]
+    assert list(list_checkpoints(tmp_path)) == [20]

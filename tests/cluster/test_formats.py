@@ -12,14 +12,14 @@ FIRST_MESSAGES = {0: 6, 1: 5, 2: 4, 3: 1, 4: 3, 5: 3, 6: 1, 7: 7, 8: 5, 9: 2, 10
 FIRST_FRAMES = {0: 1, 1: 4, 2: 3, 3: 2, 4: 2, 5: 1, 6: 1}
 
 
-class Longer(formats.Shape, frozen=True, tag=3):
+class Longer(formats.WireMessage, frozen=True, tag=3):
     """A message that has got a field since."""
 
     term: int
     mark: int = 7
 
 
-class Later(formats.Shape, frozen=True, tag=77):
+class Later(formats.WireMessage, frozen=True, tag=77):
     """A message that came later."""
 
     term: int
@@ -33,21 +33,21 @@ def test_the_first_release_is_remembered_as_it_was(known: dict, first: dict) -> 
 
 
 def test_the_first_release_gets_no_field_and_no_message_that_it_refuses() -> None:
-    assert formats.encode_oldest(Longer(4), {Longer: 1}) == msgpack.packb([3, 4])
-    assert formats.encode_oldest(Later(4), {Longer: 1}) is None
+    assert formats.encode_for_oldest_format(Longer(4), {Longer: 1}) == msgpack.packb([3, 4])
+    assert formats.encode_for_oldest_format(Later(4), {Longer: 1}) is None
 
 
 def test_a_field_that_came_later_is_left_out_and_a_message_is_as_good_as_lost() -> None:
     assert messages.decode(msgpack.packb([3, 4, "later"])) == messages.Vote(4)
-    assert frames.decode(msgpack.packb([5, 1, "later"])) == frames.Cancel(1)
-    with pytest.raises(messages.MessageNewer):
+    assert frames.decode(msgpack.packb([5, 1, "later"])) == frames.CancelFrame(1)
+    with pytest.raises(messages.MessageTypeUnknown):
         messages.decode(msgpack.packb([77, 4]))
-    with pytest.raises(frames.FrameNewer):
+    with pytest.raises(frames.FrameTypeUnknown):
         frames.decode(msgpack.packb([77, 4]))
 
 
 def test_what_is_offered_begins_with_the_newest() -> None:
-    offered = formats.protocols("x")
+    offered = formats.build_alpn_protocols("x")
     assert list(offered.values()) == sorted(offered.values(), reverse=True)
-    assert offered["x/1"] == formats.OLDEST
-    assert max(offered.values()) == formats.NEWEST
+    assert offered["x/1"] == formats.OLDEST_FORMAT
+    assert max(offered.values()) == formats.LATEST_FORMAT

@@ -7,10 +7,10 @@ import pytest
 
 from strongroom_cluster import group_commit
 from strongroom_cluster.command import decode_write
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.write_tracker import CURRENT, Changes
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull, NotActive
 
 
@@ -23,9 +23,9 @@ class SlowLog:
         self.is_active = True
         self.is_full = False
         self.proposals: list[tuple[bytes, asyncio.Future[int]]] = []
-        self.listeners: list[Callable[[Leadership], None]] = []
+        self.listeners: list[Callable[[LeadershipState], None]] = []
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         self.listeners.append(listener)
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
@@ -56,7 +56,7 @@ async def test_what_another_node_has_sent_is_signed_and_ends_with_the_lead() -> 
     """That node finds it in the log; once another one leads, it may have sent the request there."""
     log, has_ended = SlowLog(), False
     commit = GroupCommit(log, Clock())
-    before = CURRENT.set(Changes(request="r", is_over=lambda: has_ended))
+    before = CURRENT_WRITES.set(RequestWrites(request="r", is_over=lambda: has_ended))
     try:
         commit.admit()
         commit.submit([(b"k", b"v"), (b"l", None)])
@@ -66,7 +66,7 @@ async def test_what_another_node_has_sent_is_signed_and_ends_with_the_lead() -> 
         with pytest.raises(NotActive):
             commit.admit()
     finally:
-        CURRENT.reset(before)
+        CURRENT_WRITES.reset(before)
 
 
 async def test_what_waits_travels_together_in_order() -> None:
@@ -178,7 +178,7 @@ async def test_a_write_of_one_term_does_not_wait_for_the_next(
     await turn()
     late = commit.submit([(b"late", b"v")])
     await turn()
-    for state in (Leadership.STANDBY, Leadership.ACTIVE):
+    for state in (LeadershipState.STANDBY, LeadershipState.ACTIVE):
         for listener in log.listeners:
             listener(state)
     with pytest.raises(NotActive):
@@ -233,7 +233,7 @@ async def test_a_refusal_takes_what_is_queued_with_it(is_active: bool) -> None:
     await turn()
     second = commit.submit([(b"2", b"v")])
     log.is_active = is_active
-    log.proposals[0][1].set_exception(ProposalRefused("full, or not the leader any more"))
+    log.proposals[0][1].set_exception(ProposalRejected("full, or not the leader any more"))
     await turn()
     for waiting in (first, second):
         with pytest.raises(LogBusy if is_active else NotActive):
@@ -252,7 +252,7 @@ async def test_an_unknown_outcome_is_said_and_final() -> None:
     first = commit.submit([(b"1", b"v")])
     await turn()
     second = commit.submit([(b"2", b"v")])
-    log.proposals[0][1].set_exception(ProposalUnknown("disk gone"))
+    log.proposals[0][1].set_exception(ProposalOutcomeUnknown("disk gone"))
     await turn()
     with pytest.raises(CommitUnknown):
         first.result()
@@ -309,7 +309,7 @@ async def test_a_log_without_space_takes_nothing_and_nobody_waits_for_it() -> No
     commit.admit()
     refused, after = commit.submit([(b"5", b"v")]), commit.submit([(b"6", b"v")])
     await turn()
-    log.proposals[1][1].set_exception(ProposalFull("no space left"))
+    log.proposals[1][1].set_exception(ProposalDiskFull("no space left"))
     for ticket in (refused, after):
         with pytest.raises(LogFull):
             await ticket
@@ -340,12 +340,12 @@ async def test_what_waits_when_everything_is_replaced_is_refused() -> None:
 async def test_a_request_of_another_era_opens_no_transaction() -> None:
     log = SlowLog()
     commit = GroupCommit(log, Clock())
-    token = CURRENT.set(Changes(era=0))
+    token = CURRENT_WRITES.set(RequestWrites(era=0))
     try:
         commit.admit()
         log.era = 1
         with pytest.raises(LogBusy, match="restored"):
             commit.admit()
     finally:
-        CURRENT.reset(token)
+        CURRENT_WRITES.reset(token)
     commit.admit()

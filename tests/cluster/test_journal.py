@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from support.full_disk import FullDisk
 
 from strongroom_cluster import record
-from strongroom_cluster.errors import JournalDamaged, JournalFull
+from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.journal import FileJournal, MemoryJournal
-from strongroom_cluster.segment import HEAD_BYTES
+from strongroom_cluster.segment import HEADER_BYTES
 
 SMALL = 4096
 DATA = [b"first", b"\x00" * 40, b"x" * 600, bytes(range(64)), b"\x00last\x00"]
@@ -62,17 +62,17 @@ def test_every_truncation_leaves_what_is_whole(tmp_path: Path) -> None:
     write(tmp_path, DATA).close()
     path = segments(tmp_path)[0]
     whole = path.read_bytes()
-    ends = [HEAD_BYTES]
+    ends = [HEADER_BYTES]
     for item in DATA:
         ends.append(ends[-1] + record.OVERHEAD_BYTES + len(item))
-    for size in range(HEAD_BYTES, used(path) + 1):
+    for size in range(HEADER_BYTES, used(path) + 1):
         for fill in (b"", bytes(SMALL - size)):  # the file ends there, or was never written beyond
             for other in segments(tmp_path)[1:]:
                 other.unlink()
             left = whole[:size] + fill
             path.write_bytes(left)
             # A missing end mark alone does not make a record bad, nor do zeros that were zeros.
-            kept = sum(left[HEAD_BYTES : end - 1] == whole[HEAD_BYTES : end - 1] for end in ends[1:])
+            kept = sum(left[HEADER_BYTES : end - 1] == whole[HEADER_BYTES : end - 1] for end in ends[1:])
             assert read(tmp_path) == DATA[:kept]
             assert used(path) <= ends[kept]
             if size % 8 == 0:
@@ -90,7 +90,7 @@ def flips(path: Path, start: int, stop: int, change: Callable[[int], int]) -> li
         path.write_bytes(changed)
         try:
             is_right = read(path.parent) == DATA
-        except JournalDamaged as error:
+        except JournalCorrupt as error:
             is_right = str(path) in str(error) and "offset" in str(error)
         if not is_right:
             wrong.append(at)
@@ -112,7 +112,7 @@ def test_zeroed_sectors_in_the_middle_are_refused(tmp_path: Path) -> None:
     whole = path.read_bytes()
     for sector in range(512, used(path) - 1300, 512):
         path.write_bytes(whole[:sector] + bytes(512) + whole[sector + 512 :])
-        with pytest.raises(JournalDamaged, match=r"offset \d+, index \d+"):
+        with pytest.raises(JournalCorrupt, match=r"offset \d+, index \d+"):
             FileJournal(tmp_path, segment_bytes=SMALL)
 
 
@@ -154,11 +154,11 @@ def test_no_zeroed_hole_loses_a_durable_record(tmp_path: Path, hole: int) -> Non
     path = segments(tmp_path)[0]
     whole = path.read_bytes()
     witness = used(path) - record.OVERHEAD_BYTES - len(data[-1])
-    for at in range(HEAD_BYTES, witness - hole, 13):
+    for at in range(HEADER_BYTES, witness - hole, 13):
         path.write_bytes(whole[:at] + bytes(hole) + whole[at + hole :])
         try:
             found = read(tmp_path)
-        except JournalDamaged:
+        except JournalCorrupt:
             continue
         assert found[:6] == data[:6]
 
@@ -167,17 +167,17 @@ def test_a_segment_in_the_middle_is_checked(tmp_path: Path) -> None:
     write(tmp_path, [os.urandom(1500) for _ in range(6)]).close()
     first, second, *_ = segments(tmp_path)
     whole = second.read_bytes()
-    for damaged in (whole[: HEAD_BYTES + 50], whole[:-1] + b"\x01", b"", bytes(len(whole)), b"STRG" + whole):
+    for damaged in (whole[: HEADER_BYTES + 50], whole[:-1] + b"\x01", b"", bytes(len(whole)), b"STRG" + whole):
         second.write_bytes(damaged)
         if damaged == whole[:-1] + b"\x01" and used(second) == len(whole):
             continue
-        with pytest.raises(JournalDamaged, match=second.name):
+        with pytest.raises(JournalCorrupt, match=second.name):
             FileJournal(tmp_path, segment_bytes=SMALL)
     second.unlink()
-    with pytest.raises(JournalDamaged, match="begins with index"):
+    with pytest.raises(JournalCorrupt, match="begins with index"):
         FileJournal(tmp_path, segment_bytes=SMALL)
     first.rename(second)
-    with pytest.raises(JournalDamaged, match="head"):
+    with pytest.raises(JournalCorrupt, match="head"):
         FileJournal(tmp_path, segment_bytes=SMALL)
 
 
@@ -186,11 +186,11 @@ def test_trusted_segments_are_checked_when_replayed(tmp_path: Path) -> None:
     write(tmp_path, data).close()
     first = segments(tmp_path)[0]
     changed = bytearray(first.read_bytes())
-    changed[HEAD_BYTES + 100] ^= 1
+    changed[HEADER_BYTES + 100] ^= 1
     first.write_bytes(changed)
     journal = FileJournal(tmp_path, trusted_index=4, segment_bytes=SMALL)
     assert [entry.data for entry in journal.replay(4)] == data[4:]
-    with pytest.raises(JournalDamaged, match="index 1"):
+    with pytest.raises(JournalCorrupt, match="index 1"):
         list(journal.replay(0))
     journal.close()
 
@@ -230,7 +230,7 @@ def test_drafts_and_strangers(tmp_path: Path) -> None:
     assert read(tmp_path) == [b"a"]
     assert not list(tmp_path.glob("*.new"))
     (tmp_path / "notes.log").write_bytes(b"")
-    with pytest.raises(JournalDamaged, match=r"notes\.log"):
+    with pytest.raises(JournalCorrupt, match=r"notes\.log"):
         FileJournal(tmp_path)
 
 
@@ -255,15 +255,15 @@ def test_one_sync_for_what_waits(tmp_path: Path) -> None:
 
 @given(st.binary(max_size=400), st.integers(0, 10))
 def test_searching_any_bytes_ends(junk: bytes, index: int) -> None:
-    state, _ = record.judge(junk, 0)
-    assert state in record.State
+    state, _ = record.classify_record(junk, 0)
+    assert state in record.RecordState
     record.find_witness(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
 def test_a_record_is_found_wherever_it_begins() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     good = record.encode(300, 2, 299, b"data")
-    header = record.Header(4, 300, 2, 299, crc32(b"data"))
+    header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))
     assert record.find_witness(junk + good, 0, 7) == (len(junk), header)
     assert record.find_witness(junk + good, 0, 300) is None
 

@@ -10,11 +10,11 @@ from support.full_disk import FullDisk
 
 from strongroom_cluster import local, sync_speed
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal, MemoryJournal
 from strongroom_cluster.local import LocalLog
-from strongroom_cluster.port import Leadership, OrderedLog
+from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_storage.backends.inmem import InmemBackend
 
 
@@ -46,18 +46,18 @@ def made(journal: MemoryJournal | FileJournal) -> tuple[LocalLog, list[BaseExcep
 async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
     log, _ = made(FileJournal(tmp_path))
     port: OrderedLog = log
-    states: list[Leadership] = []
+    states: list[LeadershipState] = []
     port.watch(states.append)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await port.propose(put(b"early"))
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await port.read_index()
     await port.start()
     assert await asyncio.gather(*(port.propose(put(b"%d" % n)) for n in range(5))) == [1, 2, 3, 4, 5]
     assert await port.read_index() == port.applied_index == 5
     await port.close()
     await port.close()
-    assert states == [Leadership.STANDBY, Leadership.ACTIVE, Leadership.STANDBY]
+    assert states == [LeadershipState.STANDBY, LeadershipState.ACTIVE, LeadershipState.STANDBY]
     again, _ = made(FileJournal(tmp_path))
     await again.start()
     assert again.applied_index == 5
@@ -116,7 +116,7 @@ async def test_a_failed_sync_is_final(monkeypatch: pytest.MonkeyPatch, is_thread
     journal = GatedJournal()
     journal.error = OSError(5, "Input/output error")
     log, failures = made(journal)
-    states: list[Leadership] = []
+    states: list[LeadershipState] = []
     log.watch(states.append)
     if is_threaded:
         monkeypatch.setattr(sync_speed, "MEAN_SECONDS_MAX", -1.0)
@@ -126,14 +126,14 @@ async def test_a_failed_sync_is_final(monkeypatch: pytest.MonkeyPatch, is_thread
     first = log.propose(put(b"1"))
     second = log.propose(put(b"2"))
     journal.gate.set()
-    with pytest.raises(ProposalUnknown):
+    with pytest.raises(ProposalOutcomeUnknown):
         await first
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await second
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await log.propose(put(b"3"))
     assert failures == [journal.error]
-    assert states[-1] is Leadership.FAILED
+    assert states[-1] is LeadershipState.FAILED
     assert log.applied_index == 0
     assert journal.syncs == 1
     await log.close()
@@ -143,7 +143,7 @@ async def test_a_failed_apply_is_final() -> None:
     log, failures = made(MemoryJournal())
     await log.start()
     assert await log.propose(put(b"1")) == 1
-    with pytest.raises(ProposalUnknown):
+    with pytest.raises(ProposalOutcomeUnknown):
         await log.propose(b"nonsense")
     assert len(failures) == 1
     assert not log.is_active
@@ -171,7 +171,7 @@ async def test_a_full_disk_refuses_and_goes_on(tmp_path: Path, monkeypatch: pyte
 
     with monkeypatch.context() as patched:
         patched.setattr(os, "posix_fallocate", full)
-        with pytest.raises(ProposalRefused, match="no space"):
+        with pytest.raises(ProposalRejected, match="no space"):
             await log.propose(put(b"2", bytes(4000)))
         assert await log.propose(put(b"3", bytes(1000))) == 2
     assert log.is_active
@@ -201,7 +201,7 @@ async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, m
     log._next_index = 5
     log._round()
     for one in refused:
-        with pytest.raises(ProposalFull):
+        with pytest.raises(ProposalDiskFull):
             await one
     disk.folders = []
     assert await log.propose(put(b"5")) == 2
@@ -226,7 +226,7 @@ async def test_a_disk_that_gets_full_while_it_writes_refuses_and_goes_on(
     disk.folders, disk.tears = [tmp_path], 50
     refused = [log.propose(put(b"%d" % number, bytes(1000))) for number in (2, 3, 4)]
     for one in refused:
-        with pytest.raises(ProposalFull):
+        with pytest.raises(ProposalDiskFull):
             await one
     disk.folders = []
     assert await log.propose(put(b"5")) == 2

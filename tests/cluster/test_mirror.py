@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.mirror import Mirror
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.mirror import MirrorStore
 from strongroom_storage.errors import NotActive
 
 ROOT = bytes(range(32))
@@ -63,7 +63,7 @@ class Writer:
     async def ask(self) -> int:
         self.asked += 1
         if self.era < 0:
-            raise ProposalRefused("nobody knows")
+            raise ProposalRejected("nobody knows")
         return self.era
 
     def close(self) -> None:
@@ -80,7 +80,7 @@ def writer(tmp_path: Path) -> Iterator[Writer]:
 
 async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writer) -> None:
     writer.do("put 1")
-    mirror = Mirror(tmp_path, writer.ask, lambda: writer.standing)
+    mirror = MirrorStore(tmp_path, writer.ask, lambda: writer.standing)
     await mirror.start()
     assert (mirror.applied_index, mirror.backend.get(b"k"), writer.asked) == (1, b"\0" * 7 + b"\x01\x001", 2)
     writer.do("put 2")
@@ -91,7 +91,7 @@ async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writ
     assert await mirror.log.read_index() == 3
     assert writer.asked == 3
     writer.standing, writer.era = -1, -1
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await mirror.log.read_index()
     await mirror.close()
 
@@ -99,7 +99,7 @@ async def test_reads_are_fresh_by_the_writer_s_word(tmp_path: Path, writer: Writ
 async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: Writer) -> None:
     writer.do("grow")  # beyond the map with which this process has begun
     writer.do("put 1")
-    mirror = Mirror(tmp_path, writer.ask, lambda: writer.standing)
+    mirror = MirrorStore(tmp_path, writer.ask, lambda: writer.standing)
     await mirror.start()
     seen, epoch = [], mirror.backend.epoch
     mirror.log.on_replaced.append(lambda: seen.append(mirror.applied_index))
@@ -114,8 +114,8 @@ async def test_a_store_that_was_replaced_is_opened_anew(tmp_path: Path, writer: 
 
 
 async def test_it_never_writes(tmp_path: Path, writer: Writer) -> None:
-    mirror = Mirror(tmp_path, writer.ask, lambda: 0)
-    with pytest.raises(ProposalRefused):
+    mirror = MirrorStore(tmp_path, writer.ask, lambda: 0)
+    with pytest.raises(ProposalRejected):
         await mirror.log.propose(b"")
     with pytest.raises(NotActive):
         await mirror.barrier.put_plain({"core/seal-x": b"x"})

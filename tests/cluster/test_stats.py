@@ -4,21 +4,21 @@ import timeit
 
 import pytest
 
-from strongroom_cluster.stats import RING, Ring
+from strongroom_cluster.stats import RING_SIZE, ObservationRing
 
 
 def test_a_ring_counts_all_and_keeps_the_newest() -> None:
-    ring = Ring()
+    ring = ObservationRing()
     assert ring.newest(5) == []
-    for number in range(3 * RING):
+    for number in range(3 * RING_SIZE):
         ring.observe(float(number))
-    assert (ring.count, ring.total) == (3 * RING, sum(range(3 * RING)))
-    assert ring.newest(2) == [3 * RING - 2, 3 * RING - 1]
-    assert ring.newest(10 * RING) == list(range(2 * RING, 3 * RING))
+    assert (ring.count, ring.total) == (3 * RING_SIZE, sum(range(3 * RING_SIZE)))
+    assert ring.newest(2) == [3 * RING_SIZE - 2, 3 * RING_SIZE - 1]
+    assert ring.newest(10 * RING_SIZE) == list(range(2 * RING_SIZE, 3 * RING_SIZE))
     assert ring.newest(0) == []
 
 
 def test_an_observation_is_cheap() -> None:
-    ring = Ring()
+    ring = ObservationRing()
     best = min(timeit.repeat(lambda: ring.observe(0.5), number=20_000, repeat=5)) / 20_000
     assert best == pytest.approx(0, abs=5e-6)  # 0.15 us on a free machine

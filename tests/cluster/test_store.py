@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from support.tiny_disk import tiny_disks
 
-from strongroom_cluster.checkpoint import checkpoints
-from strongroom_cluster.store import Store, open_store
-from strongroom_storage.errors import CommitUnknown, LogFailed, LogFull, StoreDamaged, StoreLocked
+from strongroom_cluster.checkpoint import list_checkpoints
+from strongroom_cluster.store import LocalStore, open_store
+from strongroom_storage.errors import CommitUnknown, LogFailed, LogFull, StoreCorrupt, StoreLocked
 
 ROOT = bytes(range(32))
 
 
-async def opened(path: Path | None, **options: Any) -> Store:
+async def opened(path: Path | None, **options: Any) -> LocalStore:
     store = open_store(path, **options)
     await store.start()
     if not store.barrier.keyring.is_initialized:
@@ -26,14 +26,14 @@ async def opened(path: Path | None, **options: Any) -> Store:
     return store
 
 
-async def put(store: Store, *pairs: tuple[str, bytes]) -> int:
+async def put(store: LocalStore, *pairs: tuple[str, bytes]) -> int:
     with store.barrier.view("k/").transaction() as tx:
         for path, value in pairs:
             tx.put(path, value)
     return await tx.commit()
 
 
-def content(store: Store) -> dict[str, bytes | None]:
+def content(store: LocalStore) -> dict[str, bytes | None]:
     view = store.barrier.view("k/")
     return {path: view.get(path) for path in view.walk()}
 
@@ -125,7 +125,7 @@ async def test_after_power_loss_the_live_store_is_rebuilt(tmp_path: Path) -> Non
         await put(store, (f"{number}", bytes(500)))
     store._files.checkpointer.begin()
     await until(lambda: store._files.checkpointer._running is None)
-    assert checkpoints(tmp_path / "a")
+    assert list_checkpoints(tmp_path / "a")
     await put(store, ("after", b"checkpoint"))
     expected = content(store)
     left = killed_copy(tmp_path / "a", tmp_path / "b")
@@ -181,7 +181,7 @@ async def test_checkpoints_cut_the_journal(tmp_path: Path) -> None:
     await until(lambda: len(list(path.iterdir())) == len(files.journal._segments))
     assert not (path / f"{1:020d}.log").exists()
     assert sum(file.stat().st_size for file in path.iterdir()) < 64 << 20
-    assert len(checkpoints(tmp_path)) == 1
+    assert len(list_checkpoints(tmp_path)) == 1
     left = killed_copy(tmp_path, tmp_path.with_name("left"))
     await store.close()
     reboot(left)
@@ -196,10 +196,10 @@ async def test_a_missing_or_short_journal_is_refused(tmp_path: Path) -> None:
     await store.close()
     for _ in range(2):  # a refusal must not make the next attempt succeed
         shutil.rmtree(tmp_path / "a" / "journal", ignore_errors=True)
-        with pytest.raises(StoreDamaged, match="restore"):
+        with pytest.raises(StoreCorrupt, match="restore"):
             open_store(tmp_path / "a")
     reboot(tmp_path / "a")
-    with pytest.raises(StoreDamaged, match="restore"):
+    with pytest.raises(StoreCorrupt, match="restore"):
         open_store(tmp_path / "a")
 
 
@@ -213,7 +213,7 @@ async def test_damage_is_refused_with_a_place(tmp_path: Path) -> None:
     changed[200] ^= 1
     segment.write_bytes(changed)
     for _ in range(2):
-        with pytest.raises(StoreDamaged, match=rf"{segment.name}.*offset \d+, index \d+"):
+        with pytest.raises(StoreCorrupt, match=rf"{segment.name}.*offset \d+, index \d+"):
             open_store(tmp_path)
 
 

@@ -1,17 +1,17 @@
 """When syncs leave the event loop, and come back."""
 
-from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNCS_REMEMBERED, Pace
+from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNCS_REMEMBERED, SyncSpeed
 
 
-def noted(*seconds: float) -> Pace:
-    pace = Pace()
+def noted(*seconds: float) -> SyncSpeed:
+    pace = SyncSpeed()
     for each in seconds:
         pace.note(each)
     return pace
 
 
 def test_a_new_disk_is_tried() -> None:
-    assert not Pace().is_slow
+    assert not SyncSpeed().is_slow
 
 
 def test_a_disk_that_is_always_a_little_too_slow() -> None:

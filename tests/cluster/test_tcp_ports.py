@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_cluster.tcp_ports import read_port
+from strongroom_cluster.tcp_ports import parse_port
 
 
 @pytest.mark.parametrize(
@@ -11,4 +11,4 @@ from strongroom_cluster.tcp_ports import read_port
     + [(text, None) for text in ("", "-1", " 1", "1_0", "٣", "²", "http")],
 )
 def test_a_port(text: str, port: int | None) -> None:
-    assert read_port(text) == port
+    assert parse_port(text) == port

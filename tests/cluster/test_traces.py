@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.traces import Written, signature
+from strongroom_cluster.traces import TracedWrite, build_request_tag
 from strongroom_storage.backends.inmem import InmemBackend
 
 REQUESTS = ("a", "b", "c")
@@ -38,9 +38,9 @@ def test_nothing_is_said_before_all_is_there(leads, lead) -> None:
                 number += count
                 operations += [(key.encode(), b"v") for key in keys]
                 if request in REQUESTS:
-                    operations.append(signature(request, count))
+                    operations.append(build_request_tag(request, count))
                     if sent_in:
-                        expected[request].append(Written(index, keys))
+                        expected[request].append(TracedWrite(index, keys))
             machine.apply(index, term, encode_write(operations))
             assert all(machine.traces.found(request) is None for request in REQUESTS)
     raise AssertionError("no later lead")
@@ -48,7 +48,7 @@ def test_nothing_is_said_before_all_is_there(leads, lead) -> None:
 
 def test_a_signature_leaves_nothing_in_the_store() -> None:
     signed, plain = StateMachine(InmemBackend()), StateMachine(InmemBackend())
-    signed.apply(1, 1, encode_write([(b"k", b"v"), signature("a", 1)]))
+    signed.apply(1, 1, encode_write([(b"k", b"v"), build_request_tag("a", 1)]))
     plain.apply(1, 1, encode_write([(b"k", b"v")]))
     assert list(signed.backend.moment().items()) == list(plain.backend.moment().items())
 
@@ -65,6 +65,6 @@ def test_what_nobody_waits_for_is_not_kept() -> None:
     machine = StateMachine(InmemBackend())
     machine.traces.follow("a", 1)
     machine.traces.forget("a")
-    machine.apply(1, 1, encode_write([(b"k", b"v"), signature("a", 1)]))
+    machine.apply(1, 1, encode_write([(b"k", b"v"), build_request_tag("a", 1)]))
     machine.begin(2, 2)
     assert machine.traces.found("a") is None

@@ -23,7 +23,7 @@ from support.cluster import SHAMIR, Cluster, Node, running_cluster
 from support.loopback import LoopbackServer
 from support.server import clean_environment
 
-from strongroom_node.server.development import CA_FILE, CERTIFICATE_FILE, KEY_FILE, make_certificates
+from strongroom_node.server.development import CA_FILE, CERTIFICATE_FILE, KEY_FILE, generate_certificates
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -83,7 +83,7 @@ def is_written(cluster: Cluster, node: Node, path: str, fields: dict[str, object
 @pytest.fixture
 async def server(tmp_path):
     """Three nodes with an authority that lets nobody in without a binding; `bind` makes one."""
-    make_certificates(str(tmp_path / "tls"), [])
+    generate_certificates(str(tmp_path / "tls"), [])
     async with running_names() as (names, resolver):
         names.addresses = dict.fromkeys(NAMES, HOST)
         with running_cluster(tmp_path / "cluster", seal=SHAMIR, plan=(1, 1)) as cluster:

@@ -12,9 +12,9 @@ from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor
 from strongroom_node.audit.table import Device
 from strongroom_node.core.ceremonies.bodies import UnsealBody
-from strongroom_node.ha.cluster_ca import StoredAuthority
+from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.roster import NodeRecord
-from strongroom_node.ha.snapshots.automated import Outcome, Schedule
+from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule
 from strongroom_storage.errors import FrameInvalid
 
 STORED = json.loads(Path(__file__).parents[1].joinpath("vectors/stored.json").read_text())
@@ -22,10 +22,10 @@ RECORDS = {path: b64decode(value) for path, value in STORED["records"].items()}
 
 OF_A_CLUSTER = {
     "core/raft/nodes/n1": (NodeRecord, {"api_address": "https://n1:8200", "cluster_address": "n1:8201"}),
-    "core/raft/authorities": (tuple[StoredAuthority, ...], None),
+    "core/raft/authorities": (tuple[StoredCA, ...], None),
     "core/raft/autopilot": (AutopilotConfig, {"min_quorum": 3}),
-    "core/raft/snapshot-auto/daily": (Schedule, {"interval": 86400, "storage_type": "local"}),
-    "core/raft/snapshot-status/daily": (Outcome, {"errors": 1, "error": "full"}),
+    "core/raft/snapshot-auto/daily": (SnapshotSchedule, {"interval": 86400, "storage_type": "local"}),
+    "core/raft/snapshot-status/daily": (ScheduleStatus, {"errors": 1, "error": "full"}),
     "core/audit/devices": (dict[str, Device], None),
     "core/audit/chains/c/2023-11-14": (Anchor, {"node": "n1", "device": "file/", "number": 7, "hash": "h"}),
 }

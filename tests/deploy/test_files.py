@@ -9,8 +9,8 @@ import pytest
 import yaml
 from support.debian import package
 
-from strongroom_node.config.load import merge
-from strongroom_node.config.sources import Source, parse_source
+from strongroom_node.config.load import merge_sources
+from strongroom_node.config.sources import ConfigSource, parse_source
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 COMPOSE = DEPLOY / "compose"
@@ -40,9 +40,9 @@ CONFIGURATIONS = {
 @pytest.mark.parametrize("name", CONFIGURATIONS)
 def test_a_configuration_has_nothing_without_meaning(name):
     """Only what the files say about themselves is left: that a listener inside a container network has no TLS."""
-    source = Source(name, parse_source(name, CONFIGURATIONS[name]()))
+    source = ConfigSource(name, parse_source(name, CONFIGURATIONS[name]()))
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
-    loaded = merge([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
+    loaded = merge_sources([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
     assert loaded.config.telemetry.disable_hostname or name == "compose/postgresql"
 

@@ -19,7 +19,7 @@ from strongroom_node.cli.tree import COMMANDS
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.telemetry.declared import DECLARED
-from strongroom_node.telemetry.exposition import flat_name
+from strongroom_node.telemetry.exposition import to_prometheus_name
 
 PROJECT = Path(__file__).resolve().parents[2]
 DEPLOY = PROJECT / "deploy"
@@ -29,7 +29,7 @@ METRIC = re.compile(r"\b(?:vault|strongroom|process)_\w+")
 ELSEWHERE = {"strongroom_backup_success_time", "process_cpu_seconds_total", "process_resident_memory_bytes"}
 """Of the backup's script, and of prometheus-client."""
 
-KNOWN = {f"vault_{flat_name(declared.name)}" for declared in DECLARED}
+KNOWN = {f"vault_{to_prometheus_name(declared.name)}" for declared in DECLARED}
 
 
 def rules():

@@ -6,7 +6,7 @@ import asyncpg
 from support.database_cluster import running_database_cluster
 from support.postgres import running_postgres
 
-from strongroom_cluster.postgresql.schema import statements
+from strongroom_cluster.postgresql.schema import build_statements
 
 SCRIPTS = Path(__file__).resolve().parents[2] / "deploy" / "postgresql"
 USER = "vault"
@@ -15,7 +15,7 @@ USER = "vault"
 def test_the_tables_are_those_that_a_server_makes():
     lines = (SCRIPTS / "schema.sql").read_text().splitlines()
     written = "\n".join(line for line in lines if not line.startswith("--"))
-    assert written.strip() == statements("strongroom").create.replace('"', "").strip()
+    assert written.strip() == build_statements("strongroom").create.replace('"', "").strip()
 
 
 async def give(url):

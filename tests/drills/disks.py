@@ -11,7 +11,7 @@ from support.tiny_disk import TinyDisk, Unmountable
 from support.torn import cut as cut_written
 
 from strongroom_cluster import record
-from strongroom_cluster.segment import HEAD_BYTES
+from strongroom_cluster.segment import HEADER_BYTES
 
 DISK_MEBIBYTES = 400
 FULL_SECONDS = 1.5
@@ -127,7 +127,7 @@ def _tear_last_record(journal: Path) -> int:
     """Leave the beginning of one more record at the end, as an interrupted write does; how many bytes."""
     path = max(journal.glob("*.log"))
     content = path.read_bytes()
-    at, last = HEAD_BYTES, None
+    at, last = HEADER_BYTES, None
     while (header := record.decode_header(content, at)) is not None:
         last = header
         at += header.record_bytes

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.released import FIRST, ReleaseMissing, unpack
 
-from strongroom_cluster.formats import NEWEST, OLDEST
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
 KNOWN = "from strongroom_cluster.raft.transport import PROTOCOL; print(PROTOCOL)"
 
@@ -19,8 +19,8 @@ def test_a_release_runs_beside_this_version(tmp_path: Path) -> None:
     assert "strongroom" in subprocess.run([command, "version"], capture_output=True, text=True, check=True).stdout
     python = command.read_text().replace('-m strongroom_node "$@"', f"-c '{KNOWN}'")
     told = subprocess.run(["sh", "-c", python], capture_output=True, text=True, check=True).stdout
-    assert told == f"strongroom-raft/{OLDEST}\n"
-    assert NEWEST > OLDEST
+    assert told == f"strongroom-raft/{OLDEST_FORMAT}\n"
+    assert LATEST_FORMAT > OLDEST_FORMAT
 
 
 def test_a_clone_without_history_is_told_what_to_do(tmp_path: Path) -> None:

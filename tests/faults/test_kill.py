@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_cluster.checkpoint import checkpoints
+from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.store import open_store
 
 PROGRAM = Path(__file__).with_name("writer.py")
@@ -72,7 +72,7 @@ async def drill(path: Path, rounds: list[int]) -> None:
 
 async def test_short(tmp_path: Path) -> None:
     await drill(tmp_path, [40, 900, 1, 1500])
-    assert checkpoints(tmp_path)
+    assert list_checkpoints(tmp_path)
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from support.cluster import PATIENT, STATIC_SEAL
 from support.kv_cluster import KVCluster, running_kv_cluster
 from support.server import BINARY, clean_environment
 
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import LATEST_FORMAT
 
 SNAPSHOT = "sys/storage/raft/snapshot"
 
@@ -294,7 +294,7 @@ def test_hvac(trio: KVCluster) -> None:
 
 def test_what_the_archive_tells(trio: KVCluster) -> None:
     told = meta(save(trio.leader()))
-    assert told["version"] == NEWEST, "all nodes read it"
+    assert told["version"] == LATEST_FORMAT, "all nodes read it"
     assert told["seal"] == {"type": "shamir", "shares": 1, "threshold": 1}
     assert told["keyring"]["term"] >= 1
     assert told["cluster_id"]

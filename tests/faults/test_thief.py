@@ -17,15 +17,15 @@ from support.thief import Thief
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.join import Candidate, JoinFailed, answer, derive_join_key
-from strongroom_cluster.raft.certificates import Authority, issue
+from strongroom_cluster.join import JoinCandidate, JoinFailed, derive_join_key, solve_challenge
+from strongroom_cluster.raft.certificates import ClusterCA, issue_node_certificate
 from strongroom_cluster.raft.messages import KIND_COMMAND
 from strongroom_cluster.raft.restore.installation import RaftFileJournal
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_node.ha.cluster import ECHO
-from strongroom_node.ha.cluster_ca import StoredAuthority
-from strongroom_node.ha.root_key_distribution import ASKED
+from strongroom_node.ha.cluster_ca import StoredCA
+from strongroom_node.ha.root_key_distribution import ROOT_KEY_REQUEST
 from strongroom_node.ha.roster import NodeRecord
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.seals.shamir import ShamirSeal
@@ -33,9 +33,9 @@ from strongroom_node.tokens import batch
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_AT, INDEX
+from strongroom_storage.entry import BODY_OFFSET, INDEX
 from strongroom_storage.seal.errors import SealError
-from strongroom_storage.seal.shares import decode_share, join_key
+from strongroom_storage.seal.shares import combine_shares, decode_share
 
 ORDERS = [" ".join(order) for order in itertools.permutations(["remove", "rotate", "rekey"])]
 POLICY = 'path "secret/*" { capabilities = ["read"] }'
@@ -52,13 +52,13 @@ class Loot:
         backend = LMDBBackend(folder / "store", read_only=True)
         kept = list(records(folder, backend))
         barrier = Barrier(backend, None)
-        self.seal = ShamirSeal().keyed(join_key([decode_share(each) for each in cluster.shares[:2]], 2))
+        self.seal = ShamirSeal().keyed(combine_shares([decode_share(each) for each in cluster.shares[:2]], 2))
         barrier.unseal(self.root_of(barrier.get_plain(ROOT_KEY_PATH)))
         self.thief = Thief(barrier)
         self.thief.learn(kept)
         self.root_key = barrier.keys.root_key()
         self.batch_key = barrier.view("token/").get("batch-key")
-        self.authorities = msgpack.decode(barrier.view("core/raft/").get("authorities"), type=list[StoredAuthority])
+        self.authorities = msgpack.decode(barrier.view("core/raft/").get("authorities"), type=list[StoredCA])
         barrier.seal()
         backend.close()
 
@@ -78,7 +78,7 @@ class Loot:
 
         It never tells the root key: that goes to the address of the member whose name is in the certificate.
         """
-        return self._asks(node, name, ASKED, b"")
+        return self._asks(node, name, ROOT_KEY_REQUEST, b"")
 
     def misleads(self, node: Node, name: str) -> None:
         """Tell the active node in a member's name that it has moved to where the thief listens."""
@@ -88,10 +88,10 @@ class Loot:
     def _asks(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
         """Whether a member answers; the root key is in no answer."""
 
-        async def ask(authority: StoredAuthority) -> bool:
+        async def ask(authority: StoredCA) -> bool:
             trusted = b"".join(each.certificate for each in self.authorities)
-            made = issue(
-                Authority(authority.certificate, SecretBytes(authority.key)), name, time.time(), also_trusted=trusted
+            made = issue_node_certificate(
+                ClusterCA(authority.certificate, SecretBytes(authority.key)), name, time.time(), also_trusted=trusted
             )
             sender = ForwardSender(made)
             try:
@@ -112,7 +112,7 @@ class Loot:
         asked = node.ask("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "thief"}).data
         challenge = base64.b64decode(asked["challenge"])
         try:
-            answer(derive_join_key(self.root_key), challenge, Candidate("thief", "127.0.0.1:1"))
+            solve_challenge(derive_join_key(self.root_key), challenge, JoinCandidate("thief", "127.0.0.1:1"))
         except JoinFailed:
             return False
         return True
@@ -125,7 +125,7 @@ class Loot:
         for key, record in later:
             if key == ROOT_KEY_PATH.encode():
                 with contextlib.suppress(SealError):
-                    self.thief.roots.add(self.root_of(record[BODY_AT:]))
+                    self.thief.roots.add(self.root_of(record[BODY_OFFSET:]))
         self.thief.learn(later)
         return any(
             marker in (self.thief.reads(key, record) or b"") for key, record in later if not key.startswith(b"\0")
@@ -139,7 +139,7 @@ def records(folder: Path, backend: LMDBBackend):
     while (found := seek(key)) is not None:
         yield found, backend.get(found)
         key = found + b"\0"
-    opened = Folder(folder)
+    opened = StoreDirectory(folder)
     journal = RaftFileJournal(opened, trusted_index=0, rewrite=False)
     for entry in journal.replay(0):
         if entry.data[0] == KIND_COMMAND:

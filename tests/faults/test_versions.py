@@ -10,7 +10,7 @@ from support.cluster import Cluster, Node
 from support.released import ReleaseMissing, unpack
 from support.server import BINARY, ServerDidNotStart
 
-from strongroom_cluster.formats import NEWEST, OLDEST
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -77,7 +77,7 @@ def test_nodes_of_both_versions_come_in_and_restore(cluster: Cluster, released: 
     join(cluster, BINARY)  # the leader is of the first release
     require_restored(cluster)
     change(cluster, cluster["n0"], BINARY)
-    cluster.wait(lambda: cluster.format() == NEWEST, "all members read the newest format")
+    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
     late = cluster.add()
     cluster.binary = released
     cluster.start(late)
@@ -94,7 +94,7 @@ def test_an_old_node_joins_while_not_all_are_upgraded(cluster: Cluster, released
         cluster.root(cluster["n0"], "PUT", "sys/step-down")
         cluster.wait(lambda: cluster.health(cluster["n0"]) == 200, "the upgraded node is active")
     join(cluster, released)
-    assert cluster.format() == OLDEST
+    assert cluster.format() == OLDEST_FORMAT
     require_restored(cluster)
 
 
@@ -102,7 +102,7 @@ def test_the_first_release_refuses_a_snapshot_that_it_might_misread(
     cluster: Cluster, released: Path, tmp_path: Path
 ) -> None:
     change(cluster, cluster["n0"], BINARY)
-    cluster.wait(lambda: cluster.format() == NEWEST, "the node writes the newest format")
+    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "the node writes the newest format")
     _, taken = snapshot(cluster, "GET")
     other = Cluster(tmp_path / "other", 1, binary=released)
     try:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import structlog
 
-from strongroom_cluster.store import Store, open_store
+from strongroom_cluster.store import LocalStore, open_store
 
 ROOT_KEY = bytes(range(32))
 WRITERS = 16
@@ -19,7 +19,7 @@ def value_of(number: int) -> bytes:
     return (b"%d," % number) * (1 + number * 37 % 300)
 
 
-async def writer(store: Store, first: int) -> None:
+async def writer(store: LocalStore, first: int) -> None:
     view = store.barrier.view("pairs/")
     number = first
     while True:

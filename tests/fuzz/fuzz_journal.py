@@ -7,7 +7,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.journal import FileJournal
 
 SEGMENT_BYTES = 4096
@@ -26,7 +26,7 @@ def written(folder: Path) -> Path:
 
 
 def check(folder: Path) -> list[bytes]:
-    """What the journal opens with; it must be a journal, in order, that takes further writes. Raises JournalDamaged."""
+    """What the journal opens with; it must be a journal, in order, that takes further writes. Raises JournalCorrupt."""
     journal = FileJournal(folder, segment_bytes=SEGMENT_BYTES)
     try:
         entries = list(journal.replay(0))
@@ -53,7 +53,7 @@ def one_input(data: bytes) -> None:
         found: list[bytes] = []
         try:
             found = check(folder)
-        except JournalDamaged as error:
+        except JournalCorrupt as error:
             refusal = str(error)
         assert found == WRITTEN[: len(found)]
         assert not refusal or str(folder) in refusal

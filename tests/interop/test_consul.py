@@ -14,12 +14,12 @@ from support.postgres import running_postgres
 from support.real_services import ADMIN_TOKEN, Consul, request_json, running_consul, running_program, wait_until
 from support.server import free_port
 
-from strongroom_node.registration.registry import Place, PublishFailed, State, make_registration
+from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState, create_registration
 
 pytestmark = pytest.mark.interop
 
-ACTIVE = State(is_active=True, is_sealed=False, is_initialized=True)
-PLACE = Place("one.example.com", 443, "1.21.0+strongroom")
+ACTIVE = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
+PLACE = ServiceEndpoint("one.example.com", 443, "1.21.0+strongroom")
 SERVICE_ID = "{}:one.example.com:443"
 
 
@@ -53,14 +53,14 @@ async def test_registration_over_a_unix_socket_with_a_token_file(consul, name, t
     token_file = tmp_path / "token"
     token_file.touch()
     settings = {"address": f"unix://{consul.unix_socket}", "service": name, "service_address": ""}
-    registration = make_registration("consul", settings, PLACE, {"CONSUL_HTTP_TOKEN_FILE": str(token_file)})
+    registration = create_registration("consul", settings, PLACE, {"CONSUL_HTTP_TOKEN_FILE": str(token_file)})
     with pytest.raises(PublishFailed, match="403"):
         await registration.publish(ACTIVE)
     token_file.write_text(consul.call("PUT", "acl/token", {"Policies": [{"Name": name}]})[1]["SecretID"] + "\n")
     await registration.publish(ACTIVE)
     (service,) = wait_until(lambda: list_passing(consul, name, "active"))
     assert (service["Address"], service["Port"], service["Meta"]) == ("", 443, {"version": PLACE.version})
-    await registration.publish(State(is_initialized=True))
+    await registration.publish(ServiceState(is_initialized=True))
     wait_until(lambda: not list_passing(consul, name, "initialized"))
     await registration.withdraw()
     wait_until(lambda: not consul.call("GET", f"catalog/service/{name}")[1])
@@ -68,7 +68,7 @@ async def test_registration_over_a_unix_socket_with_a_token_file(consul, name, t
 
 async def test_a_service_that_the_agent_forgot_is_registered_again(either_consul, name):
     settings = {"address": either_consul.address, "token": ADMIN_TOKEN, "service": name}
-    registration = make_registration("consul", settings, PLACE, {})
+    registration = create_registration("consul", settings, PLACE, {})
     await registration.publish(ACTIVE)
     assert either_consul.call("PUT", f"agent/service/deregister/{SERVICE_ID.format(name)}")[0] == 200
     with pytest.raises(PublishFailed, match="status 500"):

@@ -12,7 +12,7 @@ from support.real_services import request_json, running_kubernetes
 from support.server import ROOT_TOKEN, running_dev
 
 from strongroom_node.registration import kubernetes
-from strongroom_node.registration.registry import Place, PublishFailed, State
+from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
 
 pytestmark = pytest.mark.interop
 
@@ -161,8 +161,8 @@ async def test_registration_labels_its_pod(cluster, namespace, tmp_path, labels)
     cluster.create(pods, "vault-0", {"labels": labels}, spec=spec)
     environ = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(cluster.port)}
     settings = {"namespace": namespace, "pod_name": "vault-0"}
-    registration = kubernetes.make(settings, Place("vault-0", 8200, "1.21.0+strongroom.1"), environ, tmp_path)
-    active = State(is_active=True, is_sealed=False, is_initialized=True)
+    registration = kubernetes.make(settings, ServiceEndpoint("vault-0", 8200, "1.21.0+strongroom.1"), environ, tmp_path)
+    active = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
     with pytest.raises(PublishFailed, match="may not patch its pod"):
         await registration.publish(active)
     cluster.grant(namespace, "vault", "patch", "pods")

@@ -6,8 +6,8 @@ from typing import Any
 import msgpack
 
 from strongroom_cluster.errors import JournalFull
-from strongroom_cluster.journal import Entry
-from strongroom_cluster.raft.disk.watermark import NOWHERE, End
+from strongroom_cluster.journal import JournalEntry
+from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, LogEnd
 from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
 
@@ -16,12 +16,12 @@ class SimMark:
     """What a node said last. It outlives the process, and whatever happens to the journal."""
 
     def __init__(self) -> None:
-        self.end, self.term = NOWHERE, 0
+        self.end, self.term = EMPTY_LOG_END, 0
 
-    def load(self) -> tuple[End, int]:
+    def load(self) -> tuple[LogEnd, int]:
         return self.end, self.term
 
-    def save_end(self, end: End, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
         self.end = end
 
     def save_term(self, term: int) -> None:
@@ -79,9 +79,9 @@ class SimDisk:
             self.entries.append(entry)
         self._buffer.clear()
 
-    def replay(self, after: int) -> Iterator[Entry]:
+    def replay(self, after: int) -> Iterator[JournalEntry]:
         for data, index, term in self.entries[max(0, after + 1 - self.first_index) :]:
-            yield Entry(index, term, data)
+            yield JournalEntry(index, term, data)
 
     def close(self) -> None:
         pass
@@ -103,7 +103,7 @@ class SimDisk:
         for step in steps[:survive]:
             if isinstance(step, int):
                 if self.mark.end.last_index > step and not self.lost:
-                    self.mark.end = NOWHERE
+                    self.mark.end = EMPTY_LOG_END
                 self.truncate_after(step)
             else:
                 self.entries.append(step)

@@ -12,7 +12,7 @@ from statistics import quantiles
 from sim import world as sim
 from sim.calm import calm, elected
 
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.timeouts import RaftTimings
 
 SECONDS = 30.0
 SYNC_SECONDS = 0.002
@@ -32,7 +32,7 @@ class Result:
 def play(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: float = SECONDS) -> Result:
     """A cluster whose links all have this round trip, half of them slower than that."""
     usual = sim.TIMINGS
-    sim.TIMINGS = Timings(tick_seconds=usual.tick_seconds).scaled(multiplier)
+    sim.TIMINGS = RaftTimings(tick_seconds=usual.tick_seconds).scaled(multiplier)
     try:
         world = calm(nodes, delay_mean=round_trip_ms / 2000, sync_mean=SYNC_SECONDS, registers=8)
         elected(world)

@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.join import JoinRefused, require_replaceable
-from strongroom_cluster.raft.core import Core
-from strongroom_cluster.raft.membership import ChangeRefused
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.join import JoinRejected, require_replaceable
+from strongroom_cluster.raft.core import RaftCore
+from strongroom_cluster.raft.membership import MembershipChangeRejected
 
 if TYPE_CHECKING:
     from sim.world import SimNode, World
@@ -43,7 +43,7 @@ class Replacement:
             if other.core is not None and other.core.raft.is_leader:
                 other.guard(lambda other=other: self._let_in(node, other.core))
 
-    def _let_in(self, node: "SimNode", leader: Core) -> None:
+    def _let_in(self, node: "SimNode", leader: RaftCore) -> None:
         members = leader.configuration.members
         try:
             if node.name not in members:
@@ -54,7 +54,7 @@ class Replacement:
             if node.name in members.voters:
                 require_replaceable(leader.configuration.peers(), node.name, absent_seconds=0.4, present_seconds=0.2)
             leader.change_members(members.without(node.name), self._world.changed)
-        except (ProposalRefused, ChangeRefused, JoinRefused):
+        except (ProposalRejected, MembershipChangeRejected, JoinRejected):
             return
 
     def _is_in(self, node: "SimNode", index: int | None) -> None:

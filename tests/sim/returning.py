@@ -27,7 +27,7 @@ class ReturningLeader(World):
         self._slow: tuple[str, str] | None = None
 
     def post(self, source: str, target: str, message: wire.Message) -> None:
-        if (source, target) == self._slow and isinstance(message, wire.Ack):
+        if (source, target) == self._slow and isinstance(message, wire.AppendResponse):
             self._held.append(message)
         else:
             super().post(source, target, message)

@@ -16,18 +16,18 @@ from sim.disk import SimDisk, SimMachine
 from sim.history import History, Operation, Violation
 from sim.replacement import Replacement
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import use_clock
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.membership import ChangeRefused, Members
+from strongroom_cluster.raft.membership import Members, MembershipChangeRejected
 from strongroom_cluster.raft.replication.log_matching import Corrections
-from strongroom_cluster.raft.restore.quorum_recovery import Rescue
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.timeouts import RaftTimings
 
-TIMINGS = Timings(tick_seconds=0.025)
+TIMINGS = RaftTimings(tick_seconds=0.025)
 NEVER = 1e9
 
 
@@ -128,7 +128,7 @@ class SimNode:
         self.full: dict[str, float] = {}  # what of the disk is full, and how likely nothing more fits
         self.former: tuple[SimDisk, SimMachine] | None = None  # what it had, while it waits to be let in without it
         self._begin_empty()
-        self.core: Core | None = None
+        self.core: RaftCore | None = None
         self.life = 0
         self._is_woken = False
         self._work: Any = None
@@ -159,7 +159,7 @@ class SimNode:
         self.world.counts["refused by the disk"] += not has_room
         return has_room
 
-    def start(self, bootstrap: Members | None = None, rescue: Rescue | None = None) -> None:
+    def start(self, bootstrap: Members | None = None, rescue: QuorumRecovery | None = None) -> None:
         self.life += 1
         self._is_woken = False
         self._work = None
@@ -180,7 +180,7 @@ class SimNode:
         )
         self.note_found(journal)
         self.committed = journal.commit_index
-        place = Place(
+        place = RaftContext(
             name=self.name,
             journal=journal,
             machine=self.machine,
@@ -190,7 +190,7 @@ class SimNode:
             rescue=rescue,
             corrections=self.world.plan.corrections,
         )
-        self.core = Core(place, self.wake)
+        self.core = RaftCore(place, self.wake)
         if bootstrap is not None:
             self.core.bootstrap(bootstrap)
         for other in self.world.nodes.values():
@@ -407,7 +407,7 @@ class World:
             raise Violation(f"term {term} has two leaders: {known} and {name}")
         self.counts["terms"] = len(self._leaders)
 
-    def note_commit(self, node: SimNode, core: Core) -> None:
+    def note_commit(self, node: SimNode, core: RaftCore) -> None:
         index, term = core.raft.commit_index, core.journal.term_at(core.raft.commit_index)
         if index > self._committed[0] and term is not None:
             self._committed = (index, term)
@@ -464,7 +464,7 @@ class World:
             assert node.core is not None
             try:
                 node.core.propose(msgpack.packb((register, value)), settled)
-            except ProposalRefused:
+            except ProposalRejected:
                 return
 
         node.guard(step)
@@ -566,7 +566,7 @@ class World:
                         self.nodes[name] = SimNode(self, name)
                         self.nodes[name].start()
                     core.change_members(members.with_learner(name, f"{name}:1"), self.changed)
-            except (ProposalRefused, ChangeRefused):
+            except (ProposalRejected, MembershipChangeRejected):
                 return
 
         node.guard(step)
@@ -612,7 +612,7 @@ class World:
             assert node.core is not None
             try:
                 node.core.restoration.begin(stage, settled, lambda _index: None, failed)
-            except ProposalRefused:
+            except ProposalRejected:
                 node.disk.stages.pop(stage)
 
         node.guard(step)
@@ -747,7 +747,7 @@ class World:
         self._check_health(leader.core)
         self.history.check()
 
-    def _check_health(self, leader: Core) -> None:
+    def _check_health(self, leader: RaftCore) -> None:
         """Every member is well again, and so answers a read."""
         answered: set[str] = set()
         for name in leader.configuration.members.addresses:

@@ -10,7 +10,7 @@ from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import CommitUnknown, LogFailed, NotActive
 from strongroom_storage.log import Operation
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 ROOT_KEY = bytes(range(32))
 
@@ -23,7 +23,7 @@ class HeldLog:
         self.is_active = True
         self.is_held = False
         self.failure: Exception | None = None
-        self.queue: list[tuple[Sequence[Operation], Ticket]] = []
+        self.queue: list[tuple[Sequence[Operation], WriteFuture]] = []
 
     def admit(self) -> None:
         if self.failure:
@@ -31,8 +31,8 @@ class HeldLog:
         if not self.is_active:
             raise NotActive("standby")
 
-    def submit(self, operations: Sequence[Operation]) -> Ticket:
-        committed = Ticket()
+    def submit(self, operations: Sequence[Operation]) -> WriteFuture:
+        committed = WriteFuture()
         self.queue.append((operations, committed))
         if not self.is_held:
             self.release()

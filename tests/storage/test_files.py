@@ -8,7 +8,7 @@ import pytest
 from support.full_disk import FullDisk
 
 from strongroom_storage.errors import StoreFull
-from strongroom_storage.files import free_bytes, has_room, is_full, replace_file
+from strongroom_storage.files import free_bytes, has_space_for, is_disk_full_error, replace_file
 
 
 def test_replaces_whole_and_private(tmp_path: Path) -> None:
@@ -34,19 +34,19 @@ def test_a_disk_that_takes_only_a_part_leaves_the_old_content(tmp_path: Path, mo
     monkeypatch.setattr(os, "open", disk._open)
     with pytest.raises(OSError, match="No space") as raised:
         replace_file(path, b"another")
-    assert is_full(raised.value)
+    assert is_disk_full_error(raised.value)
     assert path.read_bytes() == b"written in pieces"
 
 
 def test_want_of_space_is_told_from_other_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for code, expected in ((errno.ENOSPC, True), (errno.EDQUOT, True), (errno.EIO, False), (errno.EROFS, False)):
-        assert is_full(OSError(code, "")) is expected
-    assert is_full(StoreFull())
-    assert not is_full(None)
-    assert not is_full(ValueError())
-    assert has_room(tmp_path, 1 << 20)
-    assert not has_room(tmp_path, 2 * free_bytes(tmp_path))
+        assert is_disk_full_error(OSError(code, "")) is expected
+    assert is_disk_full_error(StoreFull())
+    assert not is_disk_full_error(None)
+    assert not is_disk_full_error(ValueError())
+    assert has_space_for(tmp_path, 1 << 20)
+    assert not has_space_for(tmp_path, 2 * free_bytes(tmp_path))
     disk = FullDisk(monkeypatch)
     disk.folders = [tmp_path]
-    assert not has_room(tmp_path, 1 << 20)
+    assert not has_space_for(tmp_path, 1 << 20)
     assert not list(tmp_path.iterdir())

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_storage import listing
-from strongroom_storage.backend import Run, Seek
+from strongroom_storage.backend import KeyScanner, Seek
 from strongroom_storage.errors import KeyTooLong
 
 SEGMENTS = st.text("ab-0\x01é", min_size=1, max_size=2)
@@ -22,7 +22,7 @@ def seek_in(keys: list[bytes]) -> Seek:
     return lambda key: keys[at] if (at := bisect_left(keys, key)) < len(keys) else None
 
 
-def run_in(keys: list[bytes]) -> Run:
+def run_in(keys: list[bytes]) -> KeyScanner:
     def run(key: bytes) -> Callable[[int], list[bytes]]:
         following = iter(keys[bisect_left(keys, key) :])
         return lambda count: list(islice(following, count))
@@ -92,8 +92,8 @@ def test_keys_of_the_store_are_never_listed() -> None:
 
 
 def test_positions_fit_what_a_store_can_seek() -> None:
-    assert listing.page_start("p/", "a", "b") == (b"p/a/", b"b")
-    assert listing.page_start("", "", "") == (b"", b"")
+    assert listing.encode_page_start("p/", "a", "b") == (b"p/a/", b"b")
+    assert listing.encode_page_start("", "", "") == (b"", b"")
     with pytest.raises(KeyTooLong):
-        listing.page_start("p/", "a" * 400, "b" * 200)
-    listing.page_start("p/", "a", "\ud800")  # what no key can hold may still be asked for
+        listing.encode_page_start("p/", "a" * 400, "b" * 200)
+    listing.encode_page_start("p/", "a", "\ud800")  # what no key can hold may still be asked for

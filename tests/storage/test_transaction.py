@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from strongroom_storage import codec
 from strongroom_storage.errors import CommitUnknown, KeyInvalid, LogFailed, TransactionClosed, ValueTooLarge
-from strongroom_storage.overlay import Overlay, merged
+from strongroom_storage.overlay import Overlay, merge_seekers
 
 KEYS = st.sampled_from(["a", "a/x", "a/y", "a/b/z", "a-", "b", "b/x", "c/d/e", "c/d/f"])
 WRITES = st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=5)), max_size=5)
@@ -100,7 +100,7 @@ def test_an_overlay_settles_only_what_its_writer_laid(steps: list[tuple[bytes, b
             model = {k: kept for k, kept in model.items() if kept[0] != number // 2}
         assert overlay.values == {k: kept[1] for k, kept in model.items()}
         assert overlay.seek(b"\x00") == min(overlay.values, default=None)
-    seek = merged(lambda _key: None, overlay)
+    seek = merge_seekers(lambda _key: None, overlay)
     assert seek(b"") == min((key for key, value in overlay.values.items() if value is not None), default=None)
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from strongroom_cluster.command import encode_write
 from strongroom_storage import codec
 from strongroom_storage.errors import CodecInvalid, InputRefused, KeyTooLong
-from strongroom_storage.record_cache import CheckedCache
+from strongroom_storage.record_cache import RecordCache
 from strongroom_storage.view import StorageView
 
 
@@ -164,7 +164,7 @@ def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None
 
 
 def test_the_oldest_object_goes() -> None:
-    cache = CheckedCache(objects_max=2)
+    cache = RecordCache(objects_max=2)
     for path in "abc":
         cache.store(path, 1, 1, bytes, path)
     assert list(cache.entries) == ["b", "c"]

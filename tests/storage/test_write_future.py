@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 
 async def test_settling_calls_back_in_order_and_wakes() -> None:
-    ticket = Ticket()
+    ticket = WriteFuture()
     heard: list[int] = []
     ticket.on_settled(lambda: heard.append(1))
     ticket.on_settled(lambda: heard.append(2))
@@ -23,18 +23,18 @@ async def test_settling_calls_back_in_order_and_wakes() -> None:
 
 
 async def test_failing_raises_for_all_and_warns_nobody() -> None:
-    ticket = Ticket()
+    ticket = WriteFuture()
     waits = [asyncio.ensure_future(_wait(ticket)) for _ in range(2)]
     await asyncio.sleep(0)
     ticket.fail(KeyError("why"))
     for wait in waits:
         with pytest.raises(KeyError):
             await wait
-    Ticket().fail(KeyError("nobody waits for this one"))
+    WriteFuture().fail(KeyError("nobody waits for this one"))
 
 
 async def test_a_cancelled_wait_leaves_the_others() -> None:
-    ticket = Ticket()
+    ticket = WriteFuture()
     first, second = (asyncio.ensure_future(_wait(ticket)) for _ in range(2))
     await asyncio.sleep(0)
     first.cancel()
@@ -44,5 +44,5 @@ async def test_a_cancelled_wait_leaves_the_others() -> None:
     assert await second == 3
 
 
-async def _wait(ticket: Ticket) -> int:
+async def _wait(ticket: WriteFuture) -> int:
     return await ticket

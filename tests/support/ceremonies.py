@@ -3,7 +3,7 @@
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies import Keeper, NodeFacts
 from strongroom_node.core.ceremonies.endpoints import answer
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 
 TOKEN = "hvs.abcdefghijklmnopqrstuvwx"
 STATIC = {"current_key_id": "k1", "current_key": "11" * 32}
@@ -27,7 +27,7 @@ class CeremonyHarness:
         self.fail_next = None
         self.time = 0.0
         self.peers = {}
-        self.seal = seal or make_seal(kind, settings)
+        self.seal = seal or create_seal(kind, settings)
         self.keeper = Keeper(
             self.store.barrier,
             self.seal,

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from strongroom_cluster.store import Store, open_store
+from strongroom_cluster.store import LocalStore, open_store
 from strongroom_node.core.connections import Connections, OutsideSystem
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.engine import EngineType, MountContext
@@ -133,7 +133,7 @@ class System:
         return "http://127.0.0.1:8200"
 
 
-async def open_memory(clock: Clock) -> Store:
+async def open_memory(clock: Clock) -> LocalStore:
     """An unsealed store in memory."""
     store = open_store(None, clock=clock)
     await store.start()
@@ -160,7 +160,7 @@ def a_mount(kind: str, *, is_auth: bool = False, options: dict[str, str] | None 
 class Mounted:
     """A mount of one engine type; `request` runs a request the way the pipeline does."""
 
-    def __init__(self, store: Store, kind: EngineType, mount: Mount, clock: Clock) -> None:
+    def __init__(self, store: LocalStore, kind: EngineType, mount: Mount, clock: Clock) -> None:
         self.store, self.kind, self.mount, self.clock = store, kind, mount, clock
         self.view = store.barrier.view(mount.storage_prefix)
         self.system = System(clock, self.view, mount)

@@ -8,7 +8,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import make_development
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 
 START = 1_700_000_000.0
 
@@ -20,7 +20,7 @@ class Node:
         self.time = START
         store = open_store(folder, clock=self.now)
         self.core = create_core(
-            store, make_seal("shamir"), CoreConfig(dev_root_token="root", **config), self.now, host=host
+            store, create_seal("shamir"), CoreConfig(dev_root_token="root", **config), self.now, host=host
         )
 
     def now(self):

@@ -6,7 +6,7 @@ from unittest import mock
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
 from strongroom_node.core.parts import make_parts
-from strongroom_node.ha.wire import decode_request, encode_answer
+from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
@@ -73,7 +73,7 @@ class Onlooker:
         await self.log.read_index()
         self.barrier.unseal(self._core.parts.barrier.keys.root_key())
         with mock.patch.object(pipeline, "make_parts", partial(make_parts, now=self._core.now)):
-            made = pipeline.make_inner(self, self._core.config, self, pipeline.Tally(), Buckets())
+            made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), Buckets())
         self.traffic = made.traffic
         return self
 
@@ -89,7 +89,7 @@ class Onlooker:
     async def forward(self, _peer, _address, _header, payload, _seconds):
         """As the core process answers its workers."""
         request = decode_request(payload, defer_forwarded_body)
-        return encode_answer(await _answer(self._core.traffic, request))
+        return pack_response(await _answer(self._core.traffic, request))
 
 
 async def answer_of(traffic, operation, path, data, token, address):

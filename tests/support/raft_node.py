@@ -14,7 +14,7 @@ from strongroom_node.core.cluster.raft import RaftSide
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 
 
 class RaftNode:
@@ -28,7 +28,7 @@ class RaftNode:
         config = {"api_addr": "http://127.0.0.1:1", "cluster_addr": f"https://{address}", **config}
         self.core = create_core(
             store,
-            seal or make_seal("shamir"),
+            seal or create_seal("shamir"),
             CoreConfig(storage_type="raft", **config),
             now,
             make_side=partial(RaftSide, store),

@@ -7,8 +7,8 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, open_successor
 from strongroom_storage.crypto.aead import AEAD
-from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_ROOT, RESERVED
-from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreDamaged
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, RESERVED
+from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 
 class Thief:
@@ -26,18 +26,18 @@ class Thief:
         while known != len(self.roots) + len(self.keys):
             known = len(self.roots) + len(self.keys)
             for key, record in records:
-                if record[FLAGS_AT] == FLAGS_ROOT:
-                    self._open_keyring(key, record[BODY_AT:])
+                if record[FLAGS_OFFSET] == FLAGS_ROOT:
+                    self._open_keyring(key, record[BODY_OFFSET:])
                 elif key == SUCCESSOR_KEY:
-                    self._open_successor(record[BODY_AT:])
+                    self._open_successor(record[BODY_OFFSET:])
 
     def reads(self, key: bytes, record: bytes) -> bytes | None:
         """The value in a record, if a known key opens it."""
-        if record[FLAGS_AT] != FLAGS_BARRIER:
+        if record[FLAGS_OFFSET] != FLAGS_BARRIER:
             return None
         for known in self.keys:
             try:
-                return frame.open_frame(AEAD(known), key, record, BODY_AT)
+                return frame.open_frame(AEAD(known), key, record, BODY_OFFSET)
             except FrameInvalid:
                 continue
         return None
@@ -46,7 +46,7 @@ class Thief:
         for root in tuple(self.roots):
             try:
                 self.keys |= {term.key.reveal() for term in Keyring.opened(root, key, sealed).terms}
-            except (FrameInvalid, StoreDamaged):
+            except (FrameInvalid, StoreCorrupt):
                 continue
 
     def _open_successor(self, sealed: bytes) -> None:

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from strongroom_cluster.segment import HEAD_BYTES
+from strongroom_cluster.segment import HEADER_BYTES
 
 
 def cut(journal: Path, count: int) -> int:
@@ -10,6 +10,6 @@ def cut(journal: Path, count: int) -> int:
     path = max(journal.glob("*.log"))
     content = path.read_bytes()
     end = len(content.rstrip(b"\x00"))
-    count = min(count, end - HEAD_BYTES)
+    count = min(count, end - HEADER_BYTES)
     path.write_bytes(content[: end - count] + bytes(len(content) - end + count))
     return count

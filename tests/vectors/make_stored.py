@@ -174,11 +174,11 @@ async def record():
     from strongroom_node.assembly import create_core
     from strongroom_node.core.core import CoreConfig
     from strongroom_node.sdk.request import Operation, Request
-    from strongroom_node.seals.registry import make_seal
+    from strongroom_node.seals.registry import create_seal
     from strongroom_storage.errors import FrameInvalid
 
     core = create_core(
-        open_store(None, clock=lambda: NOW), make_seal("shamir"), CoreConfig(dev_root_token="root"), lambda: NOW
+        open_store(None, clock=lambda: NOW), create_seal("shamir"), CoreConfig(dev_root_token="root"), lambda: NOW
     )
     await core.start()
     await core.make_development()
@@ -242,17 +242,19 @@ def of_a_cluster():
     from strongroom_cluster.autopilot import AutopilotConfig
     from strongroom_node.audit.anchors import Anchor
     from strongroom_node.audit.table import Device
-    from strongroom_node.ha.cluster_ca import StoredAuthority
+    from strongroom_node.ha.cluster_ca import StoredCA
     from strongroom_node.ha.roster import NodeRecord
-    from strongroom_node.ha.snapshots.automated import Outcome, Schedule
+    from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule
 
     device = Device(uuid="u", path="file/", type="file", options={"file_path": "/var/log/a"}, salt=b"s")
     records = {
         "core/raft/nodes/n1": NodeRecord(api_address="https://n1:8200", cluster_address="n1:8201", version="1"),
-        "core/raft/authorities": [StoredAuthority(certificate=b"c", key=b"k", made=NOW)],
+        "core/raft/authorities": [StoredCA(certificate=b"c", key=b"k", made=NOW)],
         "core/raft/autopilot": AutopilotConfig(min_quorum=3),
-        "core/raft/snapshot-auto/daily": Schedule(interval=86400, storage_type="local", local_max_space=1 << 30),
-        "core/raft/snapshot-status/daily": Outcome(errors=1, tried=NOW, error="full"),
+        "core/raft/snapshot-auto/daily": SnapshotSchedule(
+            interval=86400, storage_type="local", local_max_space=1 << 30
+        ),
+        "core/raft/snapshot-status/daily": ScheduleStatus(errors=1, tried=NOW, error="full"),
         "core/audit/devices": {"file/": device},
         "core/audit/chains/c/2023-11-14": Anchor(node="n1", device="file/", number=7, hash="h", time=NOW),
     }

@@ -16,15 +16,15 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.archive.tar import ArchiveInvalid
-from strongroom_cluster.formats import NEWEST, OLDEST
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.raft.membership import Members
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import GENERATION_PREFIX, RESERVED
 
-META: Final = "meta.json"
-STATE: Final = "state.bin"
-SUMS: Final = "SHA256SUMS"
-SEALED: Final = "SHA256SUMS.sealed"
+META_FILE: Final = "meta.json"
+STATE_FILE: Final = "state.bin"
+SUMS_FILE: Final = "SHA256SUMS"
+SEALED_SUMS_FILE: Final = "SHA256SUMS.sealed"
 
 META_BYTES_MAX: Final = 1 << 20
 SUMS_BYTES_MAX: Final = 4 << 10
@@ -37,7 +37,7 @@ _SUM_LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class ArchiveOrigin:
     """The origin of an archive, as stated by its creator. None of it is secret."""
 
     product: str
@@ -50,7 +50,7 @@ class Facts:
 
 
 @dataclass(frozen=True, slots=True)
-class Count:
+class RecordCount:
     """A number of records, and the total size of their keys and values in bytes."""
 
     records: int = 0
@@ -58,7 +58,7 @@ class Count:
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class ArchiveContents:
     """A fully read archive with valid checksums. It is not authenticated until `is_sealed_by` accepts it."""
 
     meta: Mapping[str, Any] = field(repr=False)
@@ -81,7 +81,7 @@ class Contents:
         return int(self.meta["term"])
 
 
-def belongs(key: bytes) -> bool:
+def is_archived(key: bytes) -> bool:
     """Return whether a record of the store is included in an archive.
 
     The log position and the membership are specific to one cluster, and are excluded. Generation counters are included,
@@ -91,7 +91,7 @@ def belongs(key: bytes) -> bool:
 
 
 def encode_meta(
-    facts: Facts, members: Members, position: tuple[int, int], size: int, counts: Mapping[str, Count]
+    facts: ArchiveOrigin, members: Members, position: tuple[int, int], size: int, counts: Mapping[str, RecordCount]
 ) -> bytes:
     """Encode `meta.json`. `position` is (index, term), and `size` is the size of the state."""
     index, term = position
@@ -124,16 +124,17 @@ def decode_meta(data: bytes) -> Mapping[str, Any]:
     try:
         meta = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise ArchiveInvalid(f"{META} cannot be read") from error
+        raise ArchiveInvalid(f"{META_FILE} cannot be read") from error
     if not isinstance(meta, dict):
-        raise ArchiveInvalid(f"{META} cannot be read")
+        raise ArchiveInvalid(f"{META_FILE} cannot be read")
     version = meta.get("version")
-    if type(version) is not int or not OLDEST <= version <= NEWEST:
+    if type(version) is not int or not OLDEST_FORMAT <= version <= LATEST_FORMAT:
         raise ArchiveInvalid(
-            f"the snapshot is not one of version {OLDEST} to {NEWEST}: it was made by another program, or a newer one"
+            f"the snapshot is not one of version {OLDEST_FORMAT} to {LATEST_FORMAT}: "
+            "it was made by another program, or a newer one"
         )
     if not all(_is_count(meta.get(name)) for name in ("index", "term", "size")):
-        raise ArchiveInvalid(f"{META} lacks something")
+        raise ArchiveInvalid(f"{META_FILE} lacks something")
     return meta
 
 
@@ -146,15 +147,15 @@ def encode_sums(digests: Mapping[str, str]) -> bytes:
     return "".join(f"{digest}  {name}\n" for name, digest in digests.items()).encode()
 
 
-def require_sums(sums: bytes, digests: Mapping[str, str]) -> None:
+def verify_sums(sums: bytes, digests: Mapping[str, str]) -> None:
     """Raise ArchiveInvalid unless the checksums match the files' digests."""
     lines = sums.decode("ascii", "replace").splitlines()
     found = [(match[2], match[1]) for line in lines if (match := _SUM_LINE.fullmatch(line)) is not None]
     if len(found) != len(lines) or sorted(found) != sorted(digests.items()):
-        raise ArchiveInvalid(f"the snapshot is damaged: its content does not match {SUMS}")
+        raise ArchiveInvalid(f"the snapshot is damaged: its content does not match {SUMS_FILE}")
 
 
-class SumsSeal:
+class SumsSealer:
     """Creates one `SHA256SUMS.sealed`, which proves possession of the root key. Holds only a derived key."""
 
     def __init__(self, root_key: bytes) -> None:

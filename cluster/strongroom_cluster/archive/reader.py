@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_cluster.archive import layout
-from strongroom_cluster.archive.layout import Contents
+from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 
 _GZIP: Final = 31
@@ -14,25 +14,29 @@ _GZIP: Final = 31
 _INFLATED_BYTES: Final = 256 << 10
 
 # Called with the state's bytes in order.
-TakeState = Callable[[bytes], None]
+StateConsumer = Callable[[bytes], None]
 
 
 class ArchiveReader:
     """A streaming archive reader. It passes the state on as it arrives; do not use that before `finish` returns."""
 
-    def __init__(self, take_state: TakeState, state_bytes_max: int) -> None:
+    def __init__(self, take_state: StateConsumer, state_bytes_max: int) -> None:
         self._take_state = take_state
         self._inflate = zlib.decompressobj(_GZIP)
         self._tar = TarReader(
             {
-                layout.META: layout.META_BYTES_MAX,
-                layout.STATE: state_bytes_max,
-                layout.SUMS: layout.SUMS_BYTES_MAX,
-                layout.SEALED: layout.SUMS_BYTES_MAX,
+                layout.META_FILE: layout.META_BYTES_MAX,
+                layout.STATE_FILE: state_bytes_max,
+                layout.SUMS_FILE: layout.SUMS_BYTES_MAX,
+                layout.SEALED_SUMS_FILE: layout.SUMS_BYTES_MAX,
             }
         )
-        self._files = {layout.META: bytearray(), layout.SUMS: bytearray(), layout.SEALED: bytearray()}
-        self._digests = {layout.META: hashlib.sha256(), layout.STATE: hashlib.sha256()}
+        self._files = {
+            layout.META_FILE: bytearray(),
+            layout.SUMS_FILE: bytearray(),
+            layout.SEALED_SUMS_FILE: bytearray(),
+        }
+        self._digests = {layout.META_FILE: hashlib.sha256(), layout.STATE_FILE: hashlib.sha256()}
         self._state_bytes = 0
 
     def take(self, data: bytes) -> None:
@@ -56,20 +60,20 @@ class ArchiveReader:
             digest = self._digests.get(name)
             if digest is not None:
                 digest.update(piece)
-            if name == layout.STATE:
+            if name == layout.STATE_FILE:
                 self._state_bytes += len(piece)
                 if piece:
                     self._take_state(piece)
             else:
                 self._files[name] += piece
 
-    def finish(self) -> Contents:
+    def finish(self) -> ArchiveContents:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""
         if not (self._inflate.eof and self._tar.is_whole):
             raise ArchiveInvalid("the snapshot is cut short")
-        sums = bytes(self._files[layout.SUMS])
-        layout.require_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
-        meta = layout.decode_meta(bytes(self._files[layout.META]))
+        sums = bytes(self._files[layout.SUMS_FILE])
+        layout.verify_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
+        meta = layout.decode_meta(bytes(self._files[layout.META_FILE]))
         if meta["size"] != self._state_bytes:
-            raise ArchiveInvalid(f"{layout.STATE} has another size than {layout.META} says")
-        return Contents(meta, sums, bytes(self._files[layout.SEALED]))
+            raise ArchiveInvalid(f"{layout.STATE_FILE} has another size than {layout.META_FILE} says")
+        return ArchiveContents(meta, sums, bytes(self._files[layout.SEALED_SUMS_FILE]))

@@ -11,7 +11,7 @@ from typing import Final
 from strongroom_cluster.errors import ClusterError
 
 BLOCK_BYTES: Final = 512
-END: Final = bytes(2 * BLOCK_BYTES)
+END_MARKER: Final = bytes(2 * BLOCK_BYTES)
 
 # Tar writers pad to 10 KiB. Reading zeros far beyond that only wastes time.
 _TAIL_BYTES_MAX: Final = 1 << 20
@@ -33,14 +33,14 @@ class ArchiveInvalid(ClusterError):
     """The input is not a valid, complete archive. The message is meant for the operator."""
 
 
-def header(name: str, size: int, made: int) -> bytes:
+def build_header(name: str, size: int, made: int) -> bytes:
     """Build the header of a file with mode 0600. `made` is its modification time in Unix seconds."""
     info = tarfile.TarInfo(name)
     info.size, info.mtime, info.mode = size, made, 0o600
     return info.tobuf(tarfile.GNU_FORMAT)  # the format that fits sizes above 8 GiB in one block
 
 
-def padding(size: int) -> bytes:
+def build_padding(size: int) -> bytes:
     """Return the padding that follows a file's content."""
     return bytes(-size % BLOCK_BYTES)
 
@@ -97,7 +97,7 @@ class TarReader:
             raise ArchiveInvalid("this is no snapshot: it holds a file that does not belong there, or one twice")
         if size > limit:
             raise ArchiveInvalid(f"{self._name} is larger than the {limit} bytes that it may have here")
-        self._missing, self._padding = size, len(padding(size))
+        self._missing, self._padding = size, len(build_padding(size))
 
     def _require_zeros(self) -> None:
         self._tail += len(self._buffer)

@@ -8,21 +8,21 @@ from typing import Final
 import lmdb
 
 from strongroom_cluster.archive import layout
-from strongroom_cluster.archive.layout import Contents
+from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.raft.restore.staging import SPARE_BYTES, StageDraft, StageRefused, require_space
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid
+from strongroom_cluster.raft.restore.staging import SPARE_BYTES, StageDraft, StagingRejected, require_space
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.frame import seal_frame
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.entry import (
-    BODY_AT,
-    FLAGS_AT,
+    BODY_OFFSET,
     FLAGS_BARRIER,
+    FLAGS_OFFSET,
     FLAGS_ROOT,
     GENERATION_PREFIX,
     INDEX,
@@ -31,19 +31,19 @@ from strongroom_storage.entry import (
     RESERVED,
     VALUE_BYTES_MAX,
 )
-from strongroom_storage.errors import FrameInvalid, StoreDamaged
+from strongroom_storage.errors import FrameInvalid, StoreCorrupt
 
 _CHUNK_BYTES: Final = 256 << 10
 # Room for an encrypted value of the maximum size; some records combine several values.
 _RECORD_BYTES_MAX: Final = 2 * VALUE_BYTES_MAX
 
 
-class ForeignKeys(ArchiveInvalid):
+class ArchiveKeysMismatch(ArchiveInvalid):
     """The archive was created under keys other than the cluster's current ones."""
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class RestoreContext:
     """What a restore needs to know about the current cluster.
 
     `index` is a log index at which nothing changed. Restored records are clamped to it, because later writes get the
@@ -56,33 +56,34 @@ class Present:
     index: int
     own: tuple[bytes, ...] = ()
     carried: Mapping[str, bytes] = field(default_factory=dict, repr=False)
-    format: int = NEWEST
+    format: int = LATEST_FORMAT
 
 
 @dataclass(frozen=True, slots=True)
-class Unpacked:
+class UnpackedArchive:
     """A state that is ready to be restored. With `has_same_keys`, unsealed nodes stay unsealed."""
 
-    contents: Contents
+    contents: ArchiveContents
     has_same_keys: bool
 
 
-def unpack(
+def unpack_archive(
     file: Path,
     draft: StageDraft,
-    present: Present,
+    present: RestoreContext,
     judge: Callable[[Get], None],
     *,
     is_forced: bool,
     is_stopping: Callable[[], bool] = bool,
-) -> Unpacked:
+) -> UnpackedArchive:
     """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
     `judge` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
-    other keys. Raises ArchiveInvalid, ForeignKeys, or StageRefused if disk space is short or the node is stopping.
+    other keys. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
+    stopping.
     """
     require_space(draft.folder, file.stat().st_size)
-    parser = Parser()
+    parser = SnapshotParser()
     limit = draft.free_bytes() - SPARE_BYTES
     reader = ArchiveReader(lambda data: _stage_records(parser, draft, present, data), max(limit, 0))
     try:
@@ -90,24 +91,24 @@ def unpack(
             while data := opened.read(_CHUNK_BYTES):
                 reader.take(data)
                 if is_stopping():
-                    raise StageRefused("the node stops")
+                    raise StagingRejected("the node stops")
         contents = reader.finish()
     except (SnapshotInvalid, lmdb.Error) as error:
         raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
     if contents.format > present.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     if not parser.is_whole or (parser.index, parser.term) != (contents.index, contents.term):
-        raise ArchiveInvalid(f"{layout.STATE} is cut short, or of another moment than {layout.META} says")
+        raise ArchiveInvalid(f"{layout.STATE_FILE} is cut short, or of another moment than {layout.META_FILE} says")
     keyring = _decrypt_keyring(draft.store.get, present.root_key)
     if keyring is None and not is_forced:
-        raise ForeignKeys("the snapshot was made under other keys")
+        raise ArchiveKeysMismatch("the snapshot was made under other keys")
     if not is_forced and not layout.is_sealed_by(present.root_key, contents.sums, contents.sealed):
         raise ArchiveInvalid("the snapshot was changed by somebody without its keys: the seal of its sums is wrong")
     judge(draft.store.get)
     if keyring is not None:
         _add_carried_records(draft, keyring, present)
     draft.finish()
-    return Unpacked(contents, keyring is not None)
+    return UnpackedArchive(contents, keyring is not None)
 
 
 # The generation counters allowed in an archive, and their maximum, which leaves room for every restore to raise them.
@@ -115,7 +116,7 @@ _COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLA
 _COUNT_MAX: Final = 1 << 62
 
 
-def _stage_records(parser: Parser, draft: StageDraft, present: Present, data: bytes) -> None:
+def _stage_records(parser: SnapshotParser, draft: StageDraft, present: RestoreContext, data: bytes) -> None:
     """Validate and stage the records that `data` completes."""
     kept = []
     for key, record in parser.take(data):
@@ -124,7 +125,7 @@ def _stage_records(parser: Parser, draft: StageDraft, present: Present, data: by
                 raise ArchiveInvalid("the snapshot holds what this program does not know: it was made by a newer one")
             kept.append((key, record))
             continue
-        if len(key) > KEY_BYTES_MAX or not BODY_AT < len(record) <= _RECORD_BYTES_MAX:
+        if len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
             raise ArchiveInvalid("the snapshot holds a record that no store would")
         if key.startswith(present.own):
             continue
@@ -132,7 +133,7 @@ def _stage_records(parser: Parser, draft: StageDraft, present: Present, data: by
         if changed > parser.index:
             raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
         if changed > present.index:
-            record = INDEX.pack(present.index) + record[FLAGS_AT:]  # noqa: PLW2901  -- the same record, with its index
+            record = INDEX.pack(present.index) + record[FLAGS_OFFSET:]  # noqa: PLW2901  -- the same record, with its index
         kept.append((key, record))
     if kept:
         draft.append(kept)
@@ -141,17 +142,17 @@ def _stage_records(parser: Parser, draft: StageDraft, present: Present, data: by
 def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
     """Return the archive's keyring, or None if the root key does not decrypt it. Raises ArchiveInvalid."""
     record = get(KEYRING_KEY)
-    if record is None or record[FLAGS_AT] != FLAGS_ROOT:
+    if record is None or record[FLAGS_OFFSET] != FLAGS_ROOT:
         raise ArchiveInvalid("the snapshot holds no keyring: nobody could ever open it")
     try:
-        return Keyring.opened(root_key, KEYRING_KEY, record[BODY_AT:])
+        return Keyring.opened(root_key, KEYRING_KEY, record[BODY_OFFSET:])
     except FrameInvalid:
         return None
-    except StoreDamaged as error:
+    except StoreCorrupt as error:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _add_carried_records(draft: StageDraft, keyring: Keyring, present: Present) -> None:
+def _add_carried_records(draft: StageDraft, keyring: Keyring, present: RestoreContext) -> None:
     """Add the carried records to the draft, encrypted with the archive's active key."""
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)

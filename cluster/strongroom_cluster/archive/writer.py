@@ -7,9 +7,9 @@ from struct import Struct
 from typing import Final
 
 from strongroom_cluster.archive import layout, tar
-from strongroom_cluster.archive.layout import Count, Facts, SumsSeal
+from strongroom_cluster.archive.layout import ArchiveOrigin, RecordCount, SumsSealer
 from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.snapshot import Meter, Moment, stream
+from strongroom_cluster.raft.snapshot import ReadView, StreamSizeCounter, stream_snapshot
 from strongroom_storage.entry import RESERVED
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
@@ -29,7 +29,7 @@ _PREFIXES_MAX: Final = 64
 _FIRST: Final = b"\x01"  # keys from here on are not reserved
 
 
-class Archive:
+class ArchiveWriter:
     """An archive being written. `pieces` yields chunks at short intervals, so that clients do not time out.
 
     Tar stores a file's size before its content, so the state is read twice: first to measure it, then to send it.
@@ -37,23 +37,23 @@ class Archive:
 
     def __init__(
         self,
-        moment: Moment,
+        moment: ReadView,
         position: tuple[int, int],
         members: Members,
-        facts: Facts,
-        seal: SumsSeal,
+        facts: ArchiveOrigin,
+        seal: SumsSealer,
     ) -> None:
         self._moment = moment
         self._position = position
         self._members = members
         self._facts = facts
         self._seal = seal
-        self._counts: dict[str, Count] = {}
-        self._meter = Meter()
+        self._counts: dict[str, RecordCount] = {}
+        self._meter = StreamSizeCounter()
         self.state_bytes = 0
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the gzipped tar in chunks. Raises StoreDamaged if the view of the store is closed early."""
+        """Yield the gzipped tar in chunks. Raises StoreCorrupt if the view of the store is closed early."""
         yield _HEAD
         for _ in self._measure_state():
             yield _NOTHING
@@ -98,27 +98,33 @@ class Archive:
         counts, name = self._counts, prefix.decode("utf-8", "replace")
         if name not in counts and len(counts) >= _PREFIXES_MAX:
             name = "other"
-        known = counts.get(name, Count())
-        counts[name] = Count(known.records + records, known.size + size)
+        known = counts.get(name, RecordCount())
+        counts[name] = RecordCount(known.records + records, known.size + size)
 
     def _records(self) -> Iterator[tuple[bytes, bytes]]:
-        return (item for item in self._moment.items() if item[0] >= _FIRST or layout.belongs(item[0]))
+        return (item for item in self._moment.items() if item[0] >= _FIRST or layout.is_archived(item[0]))
 
     def _parts(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""
         facts = self._facts
         meta = layout.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
-        yield from self._file(layout.META, meta)
+        yield from self._file(layout.META_FILE, meta)
         digest = hashlib.sha256()
-        yield tar.header(layout.STATE, self.state_bytes, facts.created_seconds)
-        for part in stream(self._records(), *self._position):
+        yield tar.build_header(layout.STATE_FILE, self.state_bytes, facts.created_seconds)
+        for part in stream_snapshot(self._records(), *self._position):
             digest.update(part)
             yield part
-        yield tar.padding(self.state_bytes)
-        sums = layout.encode_sums({layout.META: hashlib.sha256(meta).hexdigest(), layout.STATE: digest.hexdigest()})
-        yield from self._file(layout.SUMS, sums)
-        yield from self._file(layout.SEALED, self._seal.seal(sums))
-        yield tar.END
+        yield tar.build_padding(self.state_bytes)
+        sums = layout.encode_sums(
+            {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
+        )
+        yield from self._file(layout.SUMS_FILE, sums)
+        yield from self._file(layout.SEALED_SUMS_FILE, self._seal.seal(sums))
+        yield tar.END_MARKER
 
     def _file(self, name: str, content: bytes) -> Iterator[bytes]:
-        yield tar.header(name, len(content), self._facts.created_seconds) + content + tar.padding(len(content))
+        yield (
+            tar.build_header(name, len(content), self._facts.created_seconds)
+            + content
+            + tar.build_padding(len(content))
+        )

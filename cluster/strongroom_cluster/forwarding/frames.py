@@ -20,11 +20,11 @@ LENGTH_BYTES: Final = 4
 VERSION: Final = 1
 
 
-class FrameInvalid(ClusterError):
+class ForwardFrameInvalid(ClusterError):
     """A frame is malformed, or a request does not fit in one. The message never includes the content."""
 
 
-class FrameNewer(FrameInvalid):
+class FrameTypeUnknown(ForwardFrameInvalid):
     """A frame's type is unknown to this node's version, or to the peer's."""
 
 
@@ -36,7 +36,7 @@ Header = Annotated[Mapping[Text, Text], msgspec.Meta(max_length=HEADER_PAIRS_MAX
 Payload = Annotated[bytes, msgspec.Meta(max_length=PAYLOAD_BYTES_MAX)]
 
 
-class Ask(formats.Shape, frozen=True, tag=1):
+class RequestFrame(formats.WireMessage, frozen=True, tag=1):
     """A request. The sender waits at most `patience_ms` milliseconds for the response."""
 
     number: Number
@@ -45,7 +45,7 @@ class Ask(formats.Shape, frozen=True, tag=1):
     payload: Payload
 
 
-class Reply(formats.Shape, frozen=True, tag=2):
+class ResponseFrame(formats.WireMessage, frozen=True, tag=2):
     """The response to a request."""
 
     number: Number
@@ -53,93 +53,93 @@ class Reply(formats.Shape, frozen=True, tag=2):
     payload: Payload
 
 
-class Refuse(formats.Shape, frozen=True, tag=3):
+class RejectFrame(formats.WireMessage, frozen=True, tag=3):
     """A rejection: the request was not started and never will be."""
 
     number: Number
     reason: Text
 
 
-class Lose(formats.Shape, frozen=True, tag=4):
+class OutcomeUnknownFrame(formats.WireMessage, frozen=True, tag=4):
     """A notice that the request was started, but its outcome is unknown."""
 
     number: Number
     reason: Text
 
 
-class Cancel(formats.Shape, frozen=True, tag=5):
+class CancelFrame(formats.WireMessage, frozen=True, tag=5):
     """A notice that the sender no longer waits for the response."""
 
     number: Number
 
 
-class Leave(formats.Shape, frozen=True, tag=6):
+class ShutdownFrame(formats.WireMessage, frozen=True, tag=6):
     """A shutdown notice: requests numbered above `last_taken` were not started and never will be."""
 
     last_taken: Number
 
 
-class Welcome(formats.Shape, frozen=True, tag=0):
+class WelcomeFrame(formats.WireMessage, frozen=True, tag=0):
     """The receiver's first frame. The sender waits for it, so that a rejected connection loses no request."""
 
     version: Number
 
 
-Frame = Welcome | Ask | Reply | Refuse | Lose | Cancel | Leave
+Frame = WelcomeFrame | RequestFrame | ResponseFrame | RejectFrame | OutcomeUnknownFrame | CancelFrame | ShutdownFrame
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))
 
 # The field counts of the first release's frames. Never add to this table.
-_OLDEST: Final[Mapping[type[formats.Shape], int]] = {
-    Welcome: 1,
-    Ask: 4,
-    Reply: 3,
-    Refuse: 2,
-    Lose: 2,
-    Cancel: 1,
-    Leave: 1,
+_OLDEST: Final[Mapping[type[formats.WireMessage], int]] = {
+    WelcomeFrame: 1,
+    RequestFrame: 4,
+    ResponseFrame: 3,
+    RejectFrame: 2,
+    OutcomeUnknownFrame: 2,
+    CancelFrame: 1,
+    ShutdownFrame: 1,
 }
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Frame).decode
 
 
-def encode(frame: Frame, reads: int = formats.NEWEST) -> bytes:
+def encode(frame: Frame, reads: int = formats.LATEST_FORMAT) -> bytes:
     """Encode a frame, with its length prefix, for a node that reads format `reads`.
 
-    Raises FrameInvalid for a frame that the peer would reject.
+    Raises ForwardFrameInvalid for a frame that the peer would reject.
     """
-    if isinstance(frame, Ask | Reply):
-        require_fits(frame.header, frame.payload)
-    body = _encode(frame) if reads > formats.OLDEST else formats.encode_oldest(frame, _OLDEST)
+    if isinstance(frame, RequestFrame | ResponseFrame):
+        check_size_limits(frame.header, frame.payload)
+    body = _encode(frame) if reads > formats.OLDEST_FORMAT else formats.encode_for_oldest_format(frame, _OLDEST)
     if body is None:
-        raise FrameNewer("the other node is of an older version and does not know this kind of frame")
+        raise FrameTypeUnknown("the other node is of an older version and does not know this kind of frame")
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 
-def require_fits(header: Mapping[str, str], payload: bytes) -> None:
-    """Raise FrameInvalid unless a request or response is within the size limits."""
+def check_size_limits(header: Mapping[str, str], payload: bytes) -> None:
+    """Raise ForwardFrameInvalid unless a request or response is within the size limits."""
     if len(payload) > PAYLOAD_BYTES_MAX:
-        raise FrameInvalid(f"more than {PAYLOAD_BYTES_MAX} bytes cannot be forwarded")
+        raise ForwardFrameInvalid(f"more than {PAYLOAD_BYTES_MAX} bytes cannot be forwarded")
     if len(header) > HEADER_PAIRS_MAX:
-        raise FrameInvalid(f"a header has more than {HEADER_PAIRS_MAX} fields")
+        raise ForwardFrameInvalid(f"a header has more than {HEADER_PAIRS_MAX} fields")
     if any(len(text.encode(errors="replace")) > TEXT_BYTES_MAX for pair in header.items() for text in pair):
-        raise FrameInvalid(f"a header field is longer than {TEXT_BYTES_MAX} bytes")
+        raise ForwardFrameInvalid(f"a header field is longer than {TEXT_BYTES_MAX} bytes")
 
 
-def shorten(reason: str) -> str:
+def truncate_reason(reason: str) -> str:
     """Truncate a reason to fit in a frame."""
     return reason.encode(errors="replace")[:TEXT_BYTES_MAX].decode(errors="ignore")
 
 
 def decode(body: bytes | memoryview) -> Frame:
-    """Decode the body of a frame. Raises FrameInvalid."""
+    """Decode the body of a frame. Raises ForwardFrameInvalid."""
     if len(body) > FRAME_BYTES_MAX:
-        raise FrameInvalid("a frame is too large")
+        raise ForwardFrameInvalid("a frame is too large")
     try:
         frame: Frame = _decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        if formats.is_newer(body, _CODES):
-            raise FrameNewer("a frame is of an unknown kind") from error
-        raise FrameInvalid("a frame is not msgpack of a known shape, or larger than allowed") from error
+        if formats.is_from_newer_version(body, _CODES):
+            raise FrameTypeUnknown("a frame is of an unknown kind") from error
+        raise ForwardFrameInvalid("a frame is not msgpack of a known shape, or larger than allowed") from error
     return frame

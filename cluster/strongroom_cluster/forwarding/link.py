@@ -4,35 +4,35 @@ import asyncio
 import socket
 from typing import Final, cast
 
-from strongroom_cluster.formats import NEWEST, protocols
+from strongroom_cluster.formats import LATEST_FORMAT, build_alpn_protocols
 from strongroom_cluster.forwarding.frames import (
     FRAME_BYTES_MAX,
     LENGTH_BYTES,
+    ForwardFrameInvalid,
     Frame,
-    FrameInvalid,
-    FrameNewer,
+    FrameTypeUnknown,
     decode,
     encode,
 )
-from strongroom_cluster.raft.certificates import CertificateInvalid, is_trusted, peer_of
+from strongroom_cluster.raft.certificates import CertificateInvalid, identify_peer, is_trusted
 
 # Negotiated with ALPN, so that several protocols and versions can share the cluster port.
-PROTOCOLS: Final = protocols("strongroom-forward")
+PROTOCOLS: Final = build_alpn_protocols("strongroom-forward")
 
 # The peer name for a socket pair between this node's own processes.
-INSIDE: Final = "inside"
+LOCAL_PEER: Final = "inside"
 
 # The write buffer's high-water mark. Above it, the peer is considered not to be reading.
 UNSENT_BYTES_MAX: Final = 4 << 20
 
 
-class Link(asyncio.Protocol):
+class ForwardLink(asyncio.Protocol):
     """Frames over TLS. Frames sent in one event loop iteration are written together."""
 
     def __init__(self) -> None:
         self.peer = ""
         self.where = ""
-        self.reads = NEWEST  # the latest format that the peer supports
+        self.reads = LATEST_FORMAT  # the latest format that the peer supports
         self.is_writable = True
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -45,7 +45,7 @@ class Link(asyncio.Protocol):
         """Handle a new connection whose peer is identified."""
 
     def received(self, frame: Frame) -> None:
-        """Handle a frame. May raise FrameInvalid for a protocol violation."""
+        """Handle a frame. May raise ForwardFrameInvalid for a protocol violation."""
 
     def refused(self, reason: str) -> None:
         """Handle the rejection of the peer, just before the connection is closed."""
@@ -77,7 +77,7 @@ class Link(asyncio.Protocol):
         self._unsent.append(data)
 
     def say(self, frame: Frame) -> None:
-        """Send a frame. Raises FrameInvalid if it is too large."""
+        """Send a frame. Raises ForwardFrameInvalid if it is too large."""
         self.send(encode(frame, self.reads))
 
     def end(self) -> None:
@@ -107,9 +107,9 @@ class Link(asyncio.Protocol):
         is_inside = handle is not None and handle.family == socket.AF_UNIX
         try:
             if is_inside:
-                self.peer = INSIDE
+                self.peer = LOCAL_PEER
             else:
-                self.peer, self.reads = peer_of(transport.get_extra_info("ssl_object"), PROTOCOLS)
+                self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
             self._reject_peer(str(error))
             return
@@ -137,12 +137,12 @@ class Link(asyncio.Protocol):
                 try:
                     with memoryview(buffer) as view, view[at + LENGTH_BYTES : end] as body:
                         frame = decode(body)
-                except FrameNewer:
+                except FrameTypeUnknown:
                     at = end
                     continue
                 at = end
                 self.received(frame)
-        except FrameInvalid as error:
+        except ForwardFrameInvalid as error:
             self._reject_peer(str(error))
         if self._is_ended:
             buffer.clear()

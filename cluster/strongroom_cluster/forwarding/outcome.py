@@ -6,22 +6,22 @@ from typing import NamedTuple
 from strongroom_cluster.errors import ClusterError
 
 
-class ForwardRefused(ClusterError):
+class ForwardRejected(ClusterError):
     """The request was not started and never will be. It is safe to retry, on any node."""
 
 
-class ForwardUnknown(ClusterError):
+class ForwardOutcomeUnknown(ClusterError):
     """The request was sent and its outcome is unknown. It must not be retried on the client's behalf."""
 
 
-class Answer(NamedTuple):
+class ForwardedResponse(NamedTuple):
     """The active node's response."""
 
     header: Mapping[str, str]
     payload: bytes
 
 
-class Forwarded(NamedTuple):
+class ForwardedRequest(NamedTuple):
     """A request forwarded by an authenticated peer."""
 
     peer: str
@@ -30,11 +30,12 @@ class Forwarded(NamedTuple):
     patience_seconds: float
 
 
-# Raises ForwardRefused if it did nothing, or ForwardUnknown if the outcome is unknown. Any other exception is a bug and
-# is reported as an unknown outcome. The handler is canceled when the sender stops waiting.
-Handler = Callable[[Forwarded], Awaitable[Answer]]
+# Raises ForwardRejected if it did nothing, or ForwardOutcomeUnknown if the outcome is unknown.
+# Any other exception is a bug and is reported as an unknown outcome.
+# The handler is canceled when the sender stops waiting.
+ForwardHandler = Callable[[ForwardedRequest], Awaitable[ForwardedResponse]]
 
 
-async def refuse(_request: Forwarded) -> Answer:
-    """Reject every request. This is the `Handler` of a store that has no real one yet."""
-    raise ForwardRefused("this node answers nothing yet")
+async def reject_request(_request: ForwardedRequest) -> ForwardedResponse:
+    """Reject every request. This is the `ForwardHandler` of a store that has no real one yet."""
+    raise ForwardRejected("this node answers nothing yet")

@@ -8,50 +8,55 @@ import structlog
 
 from strongroom_cluster.forwarding.frames import (
     VERSION,
-    Ask,
-    Cancel,
+    CancelFrame,
+    ForwardFrameInvalid,
     Frame,
-    FrameInvalid,
-    Leave,
-    Lose,
-    Refuse,
-    Reply,
-    Welcome,
+    OutcomeUnknownFrame,
+    RejectFrame,
+    RequestFrame,
+    ResponseFrame,
+    ShutdownFrame,
+    WelcomeFrame,
     encode,
-    shorten,
+    truncate_reason,
 )
-from strongroom_cluster.forwarding.link import Link
-from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused, ForwardUnknown, Handler
-from strongroom_cluster.raft.certificates import FAREWELL_SECONDS, Credentials
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.forwarding.link import ForwardLink
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardHandler,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
+from strongroom_cluster.raft.certificates import TLS_SHUTDOWN_SECONDS, NodeCredentials
+from strongroom_cluster.raft.rejections import RejectionLog
 
 _log = structlog.get_logger("strongroom.forwarding")
 
 # The limit for all peers together. Further requests are rejected, and the peer reports that to its client.
 RUNNING_MAX: Final = 4096
 RUNNING_BYTES_MAX: Final = 256 << 20
-LINKS_OF_PEER_MAX: Final = 4
-PATIENCE_SECONDS_MAX: Final = 600.0
+LINKS_PER_PEER_MAX: Final = 4
+REQUEST_TIMEOUT_SECONDS_MAX: Final = 600.0
 
 
 class ForwardReceiver:
     """Accepts connections from members and passes their requests to `handler`."""
 
-    def __init__(self, handler: Handler, is_member: Callable[[str], bool], refusals: Refusals) -> None:
+    def __init__(self, handler: ForwardHandler, is_member: Callable[[str], bool], refusals: RejectionLog) -> None:
         self.refusals = refusals
         self.handler = handler
         self.is_member = is_member
         self.running = 0
         self.running_bytes = 0
         self.is_leaving = False
-        self._links: set[_AnsweringLink] = set()
+        self._links: set[_ReceiverLink] = set()
         self._tasks: set[asyncio.Future[Any]] = set()
         self._idle = asyncio.Event()
         self._idle.set()
 
     def make_link(self) -> asyncio.Protocol:
         """Create the receiving end of a connection that the cluster listener has authenticated."""
-        return _AnsweringLink(self)
+        return _ReceiverLink(self)
 
     def keep_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
@@ -59,12 +64,12 @@ class ForwardReceiver:
             if not self.is_member(link.peer):
                 link.end()
 
-    def renew(self, credentials: Credentials) -> None:
+    def renew(self, credentials: NodeCredentials) -> None:
         """Drain and close the connections of peers whose CA is no longer trusted. They may reconnect."""
         for link in self._links:
             if not link.is_trusted(credentials.trusted):
                 link.leave()
-                asyncio.get_running_loop().call_later(FAREWELL_SECONDS, link.end)
+                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.end)
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Announce shutdown, let running requests finish within the grace period, then close. Idempotent."""
@@ -95,18 +100,18 @@ class ForwardReceiver:
 
     # Called by links
 
-    def opened(self, link: "_AnsweringLink") -> None:
+    def opened(self, link: "_ReceiverLink") -> None:
         """Register and welcome an authenticated link, or reject it."""
         of_peer = [other for other in self._links if other.peer == link.peer]
-        if self.is_leaving or not self.is_member(link.peer) or len(of_peer) >= LINKS_OF_PEER_MAX:
+        if self.is_leaving or not self.is_member(link.peer) or len(of_peer) >= LINKS_PER_PEER_MAX:
             if not self.is_leaving:
                 self.refusals.refuse("no member of this cluster, or too many connections of it", link.peer)
             link.end()
             return
         self._links.add(link)
-        link.say(Welcome(VERSION))
+        link.say(WelcomeFrame(VERSION))
 
-    def closed(self, link: "_AnsweringLink") -> None:
+    def closed(self, link: "_ReceiverLink") -> None:
         """Unregister a closed link."""
         self._links.discard(link)
 
@@ -127,7 +132,7 @@ class ForwardReceiver:
             self._idle.set()
 
 
-class _AnsweringLink(Link):
+class _ReceiverLink(ForwardLink):
     """A connection from another node."""
 
     def __init__(self, owner: ForwardReceiver) -> None:
@@ -146,7 +151,7 @@ class _AnsweringLink(Link):
         """Stop accepting requests, and send the peer the number of the last one accepted."""
         if not self._is_leaving:
             self._is_leaving = True
-            self.say(Leave(self._last))
+            self.say(ShutdownFrame(self._last))
 
     def opened(self) -> None:
         """Register with the receiver."""
@@ -173,26 +178,26 @@ class _AnsweringLink(Link):
     def received(self, frame: Frame) -> None:
         """Start or cancel a request."""
         match frame:
-            case Ask():
+            case RequestFrame():
                 self._start_request(frame)
-            case Cancel(number):
+            case CancelFrame(number):
                 task = self._running.get(number)
                 if task is not None:
                     task.cancel()
             case _:
-                raise FrameInvalid("only answers are sent this way")
+                raise ForwardFrameInvalid("only answers are sent this way")
 
-    def _start_request(self, ask: Ask) -> None:
+    def _start_request(self, ask: RequestFrame) -> None:
         if ask.number <= self._last:
-            raise FrameInvalid("a request came twice")
+            raise ForwardFrameInvalid("a request came twice")
         owner = self._owner
         if self._is_leaving:
             return  # the Leave frame has already told the peer
         self._last = ask.number
         if not owner.is_member(self.peer):
-            self.say(Refuse(ask.number, "this node is no member of the cluster any more"))
+            self.say(RejectFrame(ask.number, "this node is no member of the cluster any more"))
         elif not owner.begin(len(ask.payload)):
-            self.say(Refuse(ask.number, "the active node is busy"))
+            self.say(RejectFrame(ask.number, "the active node is busy"))
         else:
             task = owner.own(self._handle_request(ask))
             self._running[ask.number] = task
@@ -202,21 +207,25 @@ class _AnsweringLink(Link):
         self._running.pop(number, None)
         self._owner.done(size)
 
-    async def _handle_request(self, ask: Ask) -> None:
-        patience = min(ask.patience_ms / 1000, PATIENCE_SECONDS_MAX)
+    async def _handle_request(self, ask: RequestFrame) -> None:
+        patience = min(ask.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
         try:
             async with asyncio.timeout(patience):
-                header, payload = await self._owner.handler(Forwarded(self.peer, ask.header, ask.payload, patience))
-            answer = encode(Reply(ask.number, header, payload), self.reads)
-        except ForwardRefused as error:
-            answer = encode(Refuse(ask.number, shorten(str(error))), self.reads)
-        except ForwardUnknown as error:
-            answer = encode(Lose(ask.number, shorten(str(error))), self.reads)
+                header, payload = await self._owner.handler(
+                    ForwardedRequest(self.peer, ask.header, ask.payload, patience)
+                )
+            answer = encode(ResponseFrame(ask.number, header, payload), self.reads)
+        except ForwardRejected as error:
+            answer = encode(RejectFrame(ask.number, truncate_reason(str(error))), self.reads)
+        except ForwardOutcomeUnknown as error:
+            answer = encode(OutcomeUnknownFrame(ask.number, truncate_reason(str(error))), self.reads)
         except TimeoutError:
-            answer = encode(Lose(ask.number, "the active node did not finish in time"), self.reads)
-        except FrameInvalid as error:
-            answer = encode(Lose(ask.number, f"the answer was too large to be passed on: {error}"), self.reads)
+            answer = encode(OutcomeUnknownFrame(ask.number, "the active node did not finish in time"), self.reads)
+        except ForwardFrameInvalid as error:
+            answer = encode(
+                OutcomeUnknownFrame(ask.number, f"the answer was too large to be passed on: {error}"), self.reads
+            )
         except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
-            answer = encode(Lose(ask.number, "the active node failed"), self.reads)
+            answer = encode(OutcomeUnknownFrame(ask.number, "the active node failed"), self.reads)
         self.send(answer)

@@ -10,47 +10,49 @@ from typing import Final
 
 from strongroom_cluster.forwarding.frames import (
     VERSION,
-    Ask,
-    Cancel,
+    CancelFrame,
+    ForwardFrameInvalid,
     Frame,
-    FrameInvalid,
-    Leave,
-    Lose,
-    Refuse,
-    Reply,
-    Welcome,
+    OutcomeUnknownFrame,
+    RejectFrame,
+    RequestFrame,
+    ResponseFrame,
+    ShutdownFrame,
+    WelcomeFrame,
     encode,
 )
-from strongroom_cluster.forwarding.link import PROTOCOLS, Link
-from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown
-from strongroom_cluster.raft.certificates import CertificateInvalid, Credentials, make_context
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.forwarding.link import PROTOCOLS, ForwardLink
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.raft.certificates import CertificateInvalid, NodeCredentials, create_tls_context
+from strongroom_cluster.raft.rejections import RejectionLog
 
-CONNECT_SECONDS_MAX: Final = 1.0
-FLIGHT_MAX: Final = 512
-FLIGHT_BYTES_MAX: Final = 64 << 20
+CONNECT_TIMEOUT_SECONDS: Final = 1.0
+IN_FLIGHT_MAX: Final = 512
+IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 WAITING_MAX: Final = 4096
 
 
 class ForwardSender:
     """Holds one connection to the current active node. Use it on one event loop only."""
 
-    def __init__(self, credentials: Credentials | None, connect_seconds_max: float = CONNECT_SECONDS_MAX) -> None:
+    def __init__(
+        self, credentials: NodeCredentials | None, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS
+    ) -> None:
         """Create a sender. Without credentials, it cannot dial other nodes."""
-        self.refusals = Refusals("active node refused")
+        self.refusals = RejectionLog("active node refused")
         self._connect_seconds_max = connect_seconds_max
-        self._flight = _Flight()
-        self._links: dict[tuple[str, str], _AskingLink] = {}
-        self._dials: dict[tuple[str, str], asyncio.Task[_AskingLink]] = {}
+        self._flight = _InFlightLimit()
+        self._links: dict[tuple[str, str], _SenderLink] = {}
+        self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
         self._wanted: list[tuple[str, str]] = []  # the target of each request that waits for a link
-        self._open: set[_AskingLink] = set()
+        self._open: set[_SenderLink] = set()
         self._is_closed = False
         if credentials is not None:
             self.renew(credentials)
 
-    def renew(self, credentials: Credentials) -> None:
+    def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections, and retire links that are no longer trusted."""
-        self._context = make_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
+        self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in list(self._open):
             if not link.is_trusted(credentials.trusted):
                 link.retire()
@@ -67,13 +69,13 @@ class ForwardSender:
 
     async def forward(
         self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float
-    ) -> Answer:
+    ) -> ForwardedResponse:
         """Forward a request to `peer` at `address` (host:port) and return its response.
 
-        Raises ForwardRefused if the request certainly had no effect, as when it is too large. Raises ForwardUnknown if
-        it was sent but no response arrived.
+        Raises ForwardRejected if the request certainly had no effect, as when it is too large. Raises
+        ForwardOutcomeUnknown if it was sent but no response arrived.
         """
-        link: _AskingLink | None = None
+        link: _SenderLink | None = None
         begun = asyncio.get_running_loop().time()
         try:
             async with asyncio.timeout(patience_seconds):
@@ -88,11 +90,11 @@ class ForwardSender:
                     self._flight.leave(len(payload))
         except TimeoutError:
             if link is None:
-                raise ForwardRefused("the request could not be sent to the active node in time") from None
-            raise ForwardUnknown("the active node did not answer in time") from None
+                raise ForwardRejected("the request could not be sent to the active node in time") from None
+            raise ForwardOutcomeUnknown("the active node did not answer in time") from None
 
     def abandon(self, peer: str) -> None:
-        """Close the links to a former active node. Its pending requests fail with ForwardUnknown."""
+        """Close the links to a former active node. Its pending requests fail with ForwardOutcomeUnknown."""
         for link in list(self._open):
             if link.peer == peer:
                 link.end()
@@ -100,7 +102,7 @@ class ForwardSender:
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Stop sending, wait up to the grace period for responses, then close all connections. Idempotent.
 
-        Requests that are still in flight then fail with ForwardUnknown.
+        Requests that are still in flight then fail with ForwardOutcomeUnknown.
         """
         self._is_closed = True
         if grace_seconds:
@@ -114,10 +116,10 @@ class ForwardSender:
 
     # Connecting
 
-    async def _acquire_link(self, target: tuple[str, str]) -> "_AskingLink":
-        """Return a writable link to the target, dialing if necessary. Raises ForwardRefused."""
+    async def _acquire_link(self, target: tuple[str, str]) -> "_SenderLink":
+        """Return a writable link to the target, dialing if necessary. Raises ForwardRejected."""
         if self._is_closed:
-            raise ForwardRefused("this node stops")
+            raise ForwardRejected("this node stops")
         link = self._find_usable_link(target)
         if link is None:
             dial = self._dial(target)
@@ -127,25 +129,25 @@ class ForwardSender:
             finally:
                 self._wanted.remove(target)
             if dial.cancelled():
-                raise ForwardRefused("this node stops")
+                raise ForwardRejected("this node stops")
             if dial.exception() is not None:
-                raise ForwardRefused("the active node cannot be reached") from dial.exception()
+                raise ForwardRejected("the active node cannot be reached") from dial.exception()
             link = dial.result()
         await link.until_writable()
         return link
 
-    def _find_usable_link(self, target: tuple[str, str]) -> "_AskingLink | None":
+    def _find_usable_link(self, target: tuple[str, str]) -> "_SenderLink | None":
         link = self._links.get(target)
         return link if link is not None and link.is_usable else None
 
-    def _dial(self, target: tuple[str, str]) -> asyncio.Task["_AskingLink"]:
+    def _dial(self, target: tuple[str, str]) -> asyncio.Task["_SenderLink"]:
         dial = self._dials.get(target)
         if dial is None:
             dial = self._dials[target] = asyncio.get_running_loop().create_task(self._open_link(target))
             dial.add_done_callback(lambda done: self._finish_dial(target, done))
         return dial
 
-    def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task["_AskingLink"]) -> None:
+    def _finish_dial(self, target: tuple[str, str], dial: asyncio.Task["_SenderLink"]) -> None:
         self._dials.pop(target, None)
         if dial.cancelled():
             return
@@ -158,8 +160,8 @@ class ForwardSender:
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
 
-    async def _open_link(self, target: tuple[str, str]) -> "_AskingLink":
-        link = _AskingLink(self)
+    async def _open_link(self, target: tuple[str, str]) -> "_SenderLink":
+        link = _SenderLink(self)
         try:
             async with asyncio.timeout(self._connect_seconds_max):
                 await self._connect(link, target)
@@ -169,7 +171,7 @@ class ForwardSender:
             raise
         return link
 
-    async def _connect(self, link: "_AskingLink", target: tuple[str, str]) -> None:
+    async def _connect(self, link: "_SenderLink", target: tuple[str, str]) -> None:
         peer, address = target
         host, _, port = address.rpartition(":")
         await asyncio.get_running_loop().create_connection(
@@ -179,34 +181,34 @@ class ForwardSender:
 
     # Called by links
 
-    def opened(self, link: "_AskingLink") -> None:
+    def opened(self, link: "_SenderLink") -> None:
         """Register an authenticated link."""
         self._open.add(link)
 
-    def closed(self, link: "_AskingLink") -> None:
+    def closed(self, link: "_SenderLink") -> None:
         """Unregister a closed link."""
         self._open.discard(link)
         self._links = {target: other for target, other in self._links.items() if other is not link}
 
 
-class InsideSender(ForwardSender):
+class LocalProcessSender(ForwardSender):
     """Sends to another process of this node, over one end of a socket pair."""
 
-    def __init__(self, connected: socket.socket, connect_seconds_max: float = CONNECT_SECONDS_MAX) -> None:
+    def __init__(self, connected: socket.socket, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS) -> None:
         super().__init__(None, connect_seconds_max)
         self._connected_socket = connected
 
-    async def _connect(self, link: "_AskingLink", _target: tuple[str, str]) -> None:
+    async def _connect(self, link: "_SenderLink", _target: tuple[str, str]) -> None:
         await asyncio.get_running_loop().create_unix_connection(lambda: link, sock=self._connected_socket)
 
 
-class _AskingLink(Link):
+class _SenderLink(ForwardLink):
     """A connection to the active node, with its pending requests."""
 
     def __init__(self, owner: ForwardSender) -> None:
         super().__init__()
         self._owner = owner
-        self._asked: dict[int, asyncio.Future[Answer]] = {}
+        self._asked: dict[int, asyncio.Future[ForwardedResponse]] = {}
         self._last = 0
         self._is_retired = False
         self._welcome = asyncio.Event()
@@ -235,27 +237,27 @@ class _AskingLink(Link):
         await self._writable.wait()
 
     def ask(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
-        """Send a request and return its number. Raises ForwardRefused if it was not sent."""
+        """Send a request and return its number. Raises ForwardRejected if it was not sent."""
         if not self.is_usable:
-            raise ForwardRefused("the connection to the active node has just ended")
+            raise ForwardRejected("the connection to the active node has just ended")
         number = self._last + 1
         try:
-            data = encode(Ask(number, patience_ms, header, payload), self.reads)
-        except FrameInvalid as error:
-            raise ForwardRefused(str(error)) from error
+            data = encode(RequestFrame(number, patience_ms, header, payload), self.reads)
+        except ForwardFrameInvalid as error:
+            raise ForwardRejected(str(error)) from error
         self._last = number
         self._asked[number] = asyncio.get_running_loop().create_future()
         self.send(data)
         return number
 
-    async def answer(self, number: int) -> Answer:
+    async def answer(self, number: int) -> ForwardedResponse:
         """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
         answered = self._asked[number]
         try:
             return await answered
         finally:
             if self._asked.pop(number, None) is not None and self.is_open:
-                self.say(Cancel(number))
+                self.say(CancelFrame(number))
             if self._is_retired and not self._asked:
                 self.finish()
 
@@ -270,11 +272,11 @@ class _AskingLink(Link):
         self._owner.refusals.refuse(reason, self.peer or self.where)
 
     def closed(self) -> None:
-        """Wake all waiters, and fail pending requests with ForwardUnknown."""
+        """Wake all waiters, and fail pending requests with ForwardOutcomeUnknown."""
         self._welcome.set()
         self._writable.set()
         self._owner.closed(self)
-        self._fail_requests_above(0, ForwardUnknown("the connection to the active node was lost"))
+        self._fail_requests_above(0, ForwardOutcomeUnknown("the connection to the active node was lost"))
 
     def unwritable(self) -> None:
         """Block new requests until the peer reads again."""
@@ -287,33 +289,35 @@ class _AskingLink(Link):
     def received(self, frame: Frame) -> None:
         """Dispatch a frame. A response that arrives after its waiter has gone is dropped."""
         match frame:
-            case Welcome(version):
+            case WelcomeFrame(version):
                 if version != VERSION or self._welcome.is_set():
-                    raise FrameInvalid("a welcome to another version, or a second one")
+                    raise ForwardFrameInvalid("a welcome to another version, or a second one")
                 self._welcome.set()
-            case Leave(last_taken):
+            case ShutdownFrame(last_taken):
                 self._is_retired = True
                 self._fail_requests_above(
-                    last_taken, ForwardRefused("the active node stops and did not begin this request")
+                    last_taken, ForwardRejected("the active node stops and did not begin this request")
                 )
                 if not self._asked:
                     self.finish()
-            case Reply(number, header, payload):
-                self._resolve_request(number, Answer(header, payload))
-            case Refuse(number, reason):
-                self._resolve_request(number, ForwardRefused(reason))
-            case Lose(number, reason):
-                self._resolve_request(number, ForwardUnknown(reason))
+            case ResponseFrame(number, header, payload):
+                self._resolve_request(number, ForwardedResponse(header, payload))
+            case RejectFrame(number, reason):
+                self._resolve_request(number, ForwardRejected(reason))
+            case OutcomeUnknownFrame(number, reason):
+                self._resolve_request(number, ForwardOutcomeUnknown(reason))
             case _:
-                raise FrameInvalid("only requests are sent this way")
+                raise ForwardFrameInvalid("only requests are sent this way")
 
-    def _resolve_request(self, number: int, outcome: Answer | ForwardRefused | ForwardUnknown) -> None:
+    def _resolve_request(
+        self, number: int, outcome: ForwardedResponse | ForwardRejected | ForwardOutcomeUnknown
+    ) -> None:
         if not 0 < number <= self._last:
-            raise FrameInvalid("an answer to nothing that was asked")
+            raise ForwardFrameInvalid("an answer to nothing that was asked")
         waiting = self._asked.pop(number, None)
         if waiting is None or waiting.done():
             return
-        if isinstance(outcome, Answer):
+        if isinstance(outcome, ForwardedResponse):
             waiting.set_result(outcome)
         else:
             waiting.set_exception(outcome)
@@ -325,12 +329,12 @@ class _AskingLink(Link):
                 waiting.set_exception(error)
 
 
-def _require_peer(link: Link, peer: str) -> None:
+def _require_peer(link: ForwardLink, peer: str) -> None:
     if link.peer != peer:
         raise CertificateInvalid("another node answers at this address")
 
 
-class _Flight:
+class _InFlightLimit:
     """A limit on the number and total size of requests in flight. Waiters are admitted in FIFO order."""
 
     def __init__(self) -> None:
@@ -340,10 +344,10 @@ class _Flight:
         self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
 
     async def enter(self, size: int) -> None:
-        """Reserve capacity until `leave`. Raises ForwardRefused if too many requests are already waiting."""
+        """Reserve capacity until `leave`. Raises ForwardRejected if too many requests are already waiting."""
         if self._waiting or not self._has_room(size):
             if len(self._waiting) >= WAITING_MAX:
-                raise ForwardRefused("too many requests wait for the active node")
+                raise ForwardRejected("too many requests wait for the active node")
             turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._waiting.append((turn, size))
             try:
@@ -368,7 +372,7 @@ class _Flight:
                     await emptied
 
     def _has_room(self, size: int) -> bool:
-        return self.count == 0 or (self.count < FLIGHT_MAX and self._bytes + size <= FLIGHT_BYTES_MAX)
+        return self.count == 0 or (self.count < IN_FLIGHT_MAX and self._bytes + size <= IN_FLIGHT_BYTES_MAX)
 
     def _reserve_capacity(self, size: int) -> None:
         self.count += 1

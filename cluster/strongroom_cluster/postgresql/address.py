@@ -30,12 +30,12 @@ _VARIABLES: Final = {
 }
 
 
-class AddressInvalid(ClusterError):
+class ConnectionURLInvalid(ClusterError):
     """A connection URL cannot be used. The message repeats none of its values, since one may be a password."""
 
 
 @dataclass(frozen=True, slots=True)
-class Address:
+class DatabaseAddress:
     """A database address: its candidate servers, in order, and a driver URL with all other parameters."""
 
     url: str = field(repr=False)
@@ -44,8 +44,8 @@ class Address:
     """Set if the server is verified with the system's CAs, which a driver URL cannot express."""
 
 
-def read_address(text: str, environ: Mapping[str, str] = os.environ) -> Address:
-    """Parse a connection string. Raises AddressInvalid.
+def parse_connection_url(text: str, environ: Mapping[str, str] = os.environ) -> DatabaseAddress:
+    """Parse a connection string. Raises ConnectionURLInvalid.
 
     As in libpq, a missing parameter comes from the service file, else from the environment.
     """
@@ -54,22 +54,22 @@ def read_address(text: str, environ: Mapping[str, str] = os.environ) -> Address:
         parameters = parse_parameters(text, strict=True, shell_quoting=True)
         info = resolve_parameters(defaults | _read_service(defaults | parameters) | parameters, strict=True)
     except ConninfoInvalid as error:
-        raise AddressInvalid(str(error)) from error
+        raise ConnectionURLInvalid(str(error)) from error
     if info.unsupported:
-        raise AddressInvalid(info.unsupported)
+        raise ConnectionURLInvalid(info.unsupported)
     _require_files(info)
     try:
         system_tls = SystemTLS(info) if needs_system_cas(info) else None
     except (OSError, ValueError) as error:
-        raise AddressInvalid(f"the TLS parameters of connection_url cannot be used: {error}") from error
+        raise ConnectionURLInvalid(f"the TLS parameters of connection_url cannot be used: {error}") from error
     login = {"user": info.user, "password": info.password, "dbname": info.dbname, "sslmode": info.sslmode}
     query = {**login, **info.options, **info.settings, "service": "", "servicefile": ""}
     url = "postgresql://?" + urlencode({name: value for name, value in query.items() if value}, quote_via=quote)
-    return Address(url, info.hosts, system_tls)
+    return DatabaseAddress(url, info.hosts, system_tls)
 
 
 def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Read the parameters of the `service` that is named, if one is. Raises AddressInvalid."""
+    """Read the parameters of the `service` that is named, if one is. Raises ConnectionURLInvalid."""
     if "service" not in parameters:
         return {}
     file = os.path.expanduser(parameters.get("servicefile", "~/.pg_service.conf"))  # noqa: PTH111 -- never raises
@@ -78,14 +78,14 @@ def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
         services.read(file, encoding="utf-8")
         return dict(services[parameters["service"]])
     except (configparser.Error, UnicodeDecodeError, KeyError):  # their messages quote lines of the file
-        raise AddressInvalid(f"{file} is malformed, or lacks the service that is named") from None
+        raise ConnectionURLInvalid(f"{file} is malformed, or lacks the service that is named") from None
 
 
 def _require_files(info: Conninfo) -> None:
-    """Name a missing certificate file, which the driver would report without its name. Raises AddressInvalid."""
+    """Name a missing certificate file, which the driver would report without its name. Raises ConnectionURLInvalid."""
     if info.sslmode not in {"require", "verify-ca", "verify-full"}:
         return
     for name in ("sslrootcert", "sslcert"):
         file = info.options.get(name, SYSTEM_CAS)
         if file != SYSTEM_CAS and not Path(file).exists():
-            raise AddressInvalid(f"{name} of connection_url names a file that does not exist")
+            raise ConnectionURLInvalid(f"{name} of connection_url names a file that does not exist")

@@ -4,15 +4,15 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUndecided
-from strongroom_cluster.postgresql.leadership import Lead
-from strongroom_cluster.postgresql.local_copy import COMMAND, Copy
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused
-from strongroom_cluster.postgresql.sleep import pause
-from strongroom_cluster.postgresql.snapshots import Stored
-from strongroom_cluster.stats import Ring
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.postgresql.leadership import LeaderLease
+from strongroom_cluster.postgresql.local_copy import COMMAND_PREFIX, LocalCopy
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.postgresql.sleep import sleep_unless_woken
+from strongroom_cluster.postgresql.snapshots import StoredSnapshot
+from strongroom_cluster.stats import ObservationRing
 
-RENEW_SECONDS: Final = 1.0
+RENEW_INTERVAL_SECONDS: Final = 1.0
 """The leader renews its lease after this long without an append: a third of the lease duration."""
 
 BATCH_BYTES_MAX: Final = 32 << 20
@@ -24,10 +24,10 @@ _APPLIED_SECONDS_MAX: Final = 5.0
 class _Proposal(NamedTuple):
     entry: bytes
     acknowledged: asyncio.Future[int]
-    state: Stored | None = None  # a snapshot that replaces the entire state
+    state: StoredSnapshot | None = None  # a snapshot that replaces the entire state
 
 
-class Appends:
+class AppendQueue:
     """The proposal queue: `add` enqueues, and `run` appends while this node leads.
 
     `reload` replaces the local copy with the latest snapshot.
@@ -35,8 +35,8 @@ class Appends:
 
     def __init__(
         self,
-        lead: Lead,
-        copy: Copy,
+        lead: LeaderLease,
+        copy: LocalCopy,
         applied: Callable[[], None],
         until_applied: Callable[[int, float], Awaitable[bool]],
         reload: Callable[[], Awaitable[None]],
@@ -50,7 +50,7 @@ class Appends:
         self._flight: list[_Proposal] = []
         self._woken = asyncio.Event()
         self._is_stopping = False
-        self.seconds = Ring()
+        self.seconds = ObservationRing()
         """The latency from sending commands to their acknowledgment."""
 
     @property
@@ -61,11 +61,11 @@ class Appends:
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command. The future resolves to its index once it is committed and applied on this node."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Proposal(COMMAND + command, acknowledged))
+        self._waiting.append(_Proposal(COMMAND_PREFIX + command, acknowledged))
         self._woken.set()
         return acknowledged
 
-    def restore(self, state: Stored) -> asyncio.Future[int]:
+    def restore(self, state: StoredSnapshot) -> asyncio.Future[int]:
         """Queue the restore of a stored snapshot. The future resolves to its index once this node has loaded it."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Proposal(b"", acknowledged, state))
@@ -95,12 +95,12 @@ class Appends:
         finally:
             flight, waiting = self._flight, self._waiting
             self._flight, self._waiting = [], []
-            _fail_proposals(flight, ProposalUndecided("this node failed while a command was under way"))
-            _fail_proposals(waiting, ProposalRefused("this node is not active any more"))
+            _fail_proposals(flight, ProposalTimedOut("this node failed while a command was under way"))
+            _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
 
     async def _wait_or_renew(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time."""
-        await pause(self._woken, RENEW_SECONDS)
+        await sleep_unless_woken(self._woken, RENEW_INTERVAL_SECONDS)
         if not self._waiting and not self._is_stopping:
             await self._lead.renew()
 
@@ -116,44 +116,42 @@ class Appends:
             term = 0
             while not term and self._lead.term:  # an append that certainly failed can be retried, in the same order
                 term = await self._lead.append(first, [proposal.entry for proposal in batch])
-        except DatabaseRefused as error:
-            _fail_proposals(batch, (ProposalFull if error.is_full else ProposalRefused)(str(error)))
-        except ProposalUndecided as error:
+        except DatabaseRejected as error:
+            _fail_proposals(batch, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
+        except ProposalTimedOut as error:
             _fail_proposals(batch, error)
         else:
             if term:
                 await self._acknowledge_batch(batch, first, term)
                 self.seconds.observe(asyncio.get_running_loop().time() - began)
             else:
-                _fail_proposals(batch, ProposalRefused("another node has become active"))
+                _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._flight = []
 
-    async def _restore_snapshot(self, proposal: _Proposal, state: Stored, at: int) -> None:
+    async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, at: int) -> None:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""
         try:
             is_restored = await self._lead.restore(at, state.id, state.parts)
-        except ProposalUndecided as error:
+        except ProposalTimedOut as error:
             _fail_proposals([proposal], error)
             return
         if not is_restored:
-            _fail_proposals([proposal], ProposalRefused("another node has become active"))
+            _fail_proposals([proposal], ProposalRejected("another node has become active"))
             return
         loading = asyncio.ensure_future(self._reload())
-        while not (await asyncio.wait([loading], timeout=RENEW_SECONDS))[0]:
+        while not (await asyncio.wait([loading], timeout=RENEW_INTERVAL_SECONDS))[0]:
             await self._lead.renew()  # loading a large snapshot can outlast the lease
         try:
             loading.result()
-        except (DatabaseAway, DatabaseRefused):
+        except (DatabaseUnreachable, DatabaseRejected):
             await self._lead.release()  # every follower loads the snapshot, including this node
         # The waiting proposals are based on the replaced state.
         waiting, self._waiting = self._waiting, []
-        _fail_proposals(waiting, ProposalRefused("a snapshot was restored meanwhile"))
+        _fail_proposals(waiting, ProposalRejected("a snapshot was restored meanwhile"))
         if await self._until_applied(at, _APPLIED_SECONDS_MAX):
             proposal.acknowledged.set_result(at)
         else:
-            _fail_proposals(
-                [proposal], ProposalUndecided("the snapshot is restored, and not in place on this node yet")
-            )
+            _fail_proposals([proposal], ProposalTimedOut("the snapshot is restored, and not in place on this node yet"))
 
     def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals that fit in one statement. A snapshot is always dequeued alone."""
@@ -176,7 +174,7 @@ class Appends:
             self._applied()
         elif not await self._until_applied(first + len(batch) - 1, _APPLIED_SECONDS_MAX):
             _fail_proposals(
-                batch, ProposalUndecided("the command has happened, and this node could not apply it in time")
+                batch, ProposalTimedOut("the command has happened, and this node could not apply it in time")
             )
         for index, proposal in enumerate(batch, first):
             if not proposal.acknowledged.done():

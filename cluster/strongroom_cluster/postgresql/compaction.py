@@ -7,11 +7,11 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.database import CopyForeign, Database
-from strongroom_cluster.postgresql.local_copy import Copy
-from strongroom_cluster.postgresql.session import Session
-from strongroom_cluster.postgresql.sleep import pause
-from strongroom_cluster.postgresql.snapshots import States
+from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.postgresql.local_copy import LocalCopy
+from strongroom_cluster.postgresql.session import DatabaseSession
+from strongroom_cluster.postgresql.sleep import sleep_unless_woken
+from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("strongroom.postgresql")
@@ -24,19 +24,19 @@ _LOOK_SECONDS: Final = 5.0
 _RETRY_SECONDS: Final = 60.0  # long, because each failed attempt writes parts in vain
 
 
-def is_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
+def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
     """Return whether a snapshot is due. The threshold limits snapshots to two bytes per byte of log."""
     return log_bytes >= max(log_bytes_min, store_bytes // 2)
 
 
-class Cleaning:
+class LogCompactor:
     """The compaction task, which runs while this node leads. `lead` returns the current term, or 0 once it is lost."""
 
     def __init__(
         self,
-        database: Database,
-        copy: Copy,
-        states: States,
+        database: DatabaseConnector,
+        copy: LocalCopy,
+        states: DatabaseSnapshots,
         lead: Callable[[], int],
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
@@ -47,7 +47,7 @@ class Cleaning:
         self._lead = lead
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
-        self._session: Session | None = None
+        self._session: DatabaseSession | None = None
         self._begins_at: int | None = None  # the copy's `applied_bytes` at the latest snapshot
         self._woken = asyncio.Event()
         self._is_stopping = False
@@ -65,7 +65,7 @@ class Cleaning:
             pause = _LOOK_SECONDS
             try:
                 await self._look()
-            except CopyForeign as error:
+            except LocalCopyDiverged as error:
                 _log.warning("log not cleaned", reason=str(error))  # the appender fails too, and stops the node
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
@@ -89,7 +89,7 @@ class Cleaning:
             state, applied = await self._states.newest(session), self._copy.applied_bytes
             size = (await session.ask(self._database.statements.size, 0 if state is None else state.at))[0][0]
             self._begins_at = applied - size
-        if not is_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
+        if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
         place, applied = self._copy.place, self._copy.applied_bytes
         moment = self._copy.backend.moment()
@@ -103,7 +103,7 @@ class Cleaning:
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:
-            await pause(self._woken, seconds)
+            await sleep_unless_woken(self._woken, seconds)
 
     def _close_session(self) -> None:
         if self._session is not None:

@@ -9,16 +9,16 @@ import asyncpg
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST, OLDEST
-from strongroom_cluster.postgresql.address import Address
-from strongroom_cluster.postgresql.decision import Extent, Place, foreign
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.postgresql.decision import CopyPosition, LogExtent, describe_divergence
 from strongroom_cluster.postgresql.durability import find_risks
-from strongroom_cluster.postgresql.schema import statements
+from strongroom_cluster.postgresql.schema import build_statements
 from strongroom_cluster.postgresql.session import (
-    DatabaseAway,
-    DatabaseRefused,
+    DatabaseRejected,
+    DatabaseSession,
+    DatabaseUnreachable,
     PoolerUnsupported,
-    Session,
     connect,
     require_session_mode,
 )
@@ -33,22 +33,24 @@ BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
 _LOCK: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
 
-TWIN_SECONDS: Final = 15.0
+DUPLICATE_NODE_WAIT_SECONDS: Final = 15.0
 """A session with this node's ID that lasts this long is not left over from a crash: keepalives close those sooner."""
 
 
-class CopyForeign(ClusterError):
+class LocalCopyDiverged(ClusterError):
     """The database's log does not continue what this node has applied. The message states the remedy."""
 
 
-class Database:
+class DatabaseConnector:
     """Opens sessions for the node `node_id`. `place` returns the position of its local copy in `folder`."""
 
-    def __init__(self, address: Address, table: str, place: Callable[[], Place], folder: Path, node_id: str) -> None:
+    def __init__(
+        self, address: DatabaseAddress, table: str, place: Callable[[], CopyPosition], folder: Path, node_id: str
+    ) -> None:
         """Prepare the statements, with `table` as the prefix of the table names. Raises NameInvalid."""
-        self.statements = statements(table)
+        self.statements = build_statements(table)
         """Usable once `create` has found the schema."""
-        self.format = OLDEST
+        self.format = OLDEST_FORMAT
         """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history = ""
         self.audible = asyncio.Event()
@@ -68,11 +70,14 @@ class Database:
         self._probed: set[tuple[str, int]] = set()  # servers that are known to be in session mode
         self._has_standbys = False
 
-    async def open(self) -> Session:
-        """Open a session that has shown that it can commit. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+    async def open(self) -> DatabaseSession:
+        """Open a session that has shown that it can commit.
+
+        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        """
         return await self._connect(self._verify_session)
 
-    async def _connect(self, check: Callable[[Session], Awaitable[None]] | None = None) -> Session:
+    async def _connect(self, check: Callable[[DatabaseSession], Awaitable[None]] | None = None) -> DatabaseSession:
         """Open a session with the first server that accepts writes and passes `check`."""
         servers = self._address.servers
         failures: list[ClusterError] = []
@@ -90,22 +95,22 @@ class Database:
                 except BaseException:
                     session.end()
                     raise
-            except (DatabaseAway, DatabaseRefused) as error:
+            except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
             else:
                 self._first = at
                 return session
         self._first = (start + 1) % len(servers)
-        kinds = (kind for kind in (PoolerUnsupported, DatabaseRefused) if all(isinstance(e, kind) for e in failures))
-        raise next(kinds, DatabaseAway)("; ".join(str(error) for error in failures)) from failures[-1]
+        kinds = (kind for kind in (PoolerUnsupported, DatabaseRejected) if all(isinstance(e, kind) for e in failures))
+        raise next(kinds, DatabaseUnreachable)("; ".join(str(error) for error in failures)) from failures[-1]
 
-    async def _connect_with_retries(self, retries_max: int) -> Session:
+    async def _connect_with_retries(self, retries_max: int) -> DatabaseSession:
         """Wait for a database that may still be starting, or creating the role; 0 retries mean no limit."""
         retries, delay = 0, BACKOFF_SECONDS_MIN
         while True:
             try:
                 return await self._connect()
-            except (DatabaseAway, DatabaseRefused) as error:
+            except (DatabaseUnreachable, DatabaseRejected) as error:
                 retries += 1
                 if isinstance(error, PoolerUnsupported) or 0 < retries_max < retries:
                     raise
@@ -116,29 +121,31 @@ class Database:
     async def create(self, *, may_create: bool, retries_max: int) -> None:
         """Find the tables on the role's search path, or create them in its first schema.
 
-        Raises DatabaseAway or DatabaseRefused.
+        Raises DatabaseUnreachable or DatabaseRejected.
         """
         session = await self._connect_with_retries(retries_max)
         try:
             find = self.statements.find_schema
             if not (rows := await session.ask(find, session.schemas)):
                 if not may_create:
-                    raise DatabaseRefused("the tables are not there, and skip_create_table forbids to make them")
+                    raise DatabaseRejected("the tables are not there, and skip_create_table forbids to make them")
                 if not session.schemas:
-                    raise DatabaseRefused("the search_path has no schema that this role may use for the tables")
-                script = statements(self._table, session.schemas[0]).create
+                    raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
+                script = build_statements(self._table, session.schemas[0]).create
                 await session.create_once(_LOCK, script, find, session.schemas)
                 _log.info("tables made", server=session.server)
                 rows = await session.ask(find, session.schemas)
-            self.statements = statements(self._table, rows[0][0])
+            self.statements = build_statements(self._table, rows[0][0])
         finally:
             session.end()
 
-    async def read(self, session: Session, query: str, proving_query: str, *arguments: object) -> list[asyncpg.Record]:
+    async def read(
+        self, session: DatabaseSession, query: str, proving_query: str, *arguments: object
+    ) -> list[asyncpg.Record]:
         """Run a query that returns the leader row, proving if possible that the server is still the primary.
 
         `proving_query` runs instead if the server has synchronous standbys, which it may get at any time. Raises
-        DatabaseAway, DatabaseRefused or CopyForeign.
+        DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         rows = [] if self._has_standbys else await session.ask(query, *arguments)
         if not rows or rows[0]["standbys"]:
@@ -147,10 +154,12 @@ class Database:
         self.note_format(rows[0]["format"])
         return rows
 
-    async def _run_proving_query(self, session: Session, query: str, *arguments: object) -> list[asyncpg.Record]:
+    async def _run_proving_query(
+        self, session: DatabaseSession, query: str, *arguments: object
+    ) -> list[asyncpg.Record]:
         try:
             return await session.ask(query, *arguments)
-        except DatabaseRefused as error:
+        except DatabaseRejected as error:
             self._has_standbys = False  # the operator may remove them instead of granting the privilege
             self._warn_once(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
             raise
@@ -158,35 +167,37 @@ class Database:
     async def raise_format(self, term: int, node_ids: Collection[str]) -> None:
         """Raise the cluster's format to this version's if all `node_ids` are connected and all nodes support it.
 
-        `term` is this leader's term. Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self.open()
         try:
-            if await session.ask(self.statements.raise_format, term, NEWEST, list(node_ids)):
-                self.note_format(NEWEST)
-                _log.info("format raised, older versions cannot use this database any more", format=NEWEST)
+            if await session.ask(self.statements.raise_format, term, LATEST_FORMAT, list(node_ids)):
+                self.note_format(LATEST_FORMAT)
+                _log.info("format raised, older versions cannot use this database any more", format=LATEST_FORMAT)
         finally:
             session.end()
 
     def note_format(self, number: int) -> None:
-        """Record the format that a query returned. Raises CopyForeign if this program cannot read it."""
-        if number > NEWEST:
-            raise CopyForeign(f"the database has format {number}; this program knows {NEWEST}: use a newer one")
+        """Record the format that a query returned. Raises LocalCopyDiverged if this program cannot read it."""
+        if number > LATEST_FORMAT:
+            raise LocalCopyDiverged(
+                f"the database has format {number}; this program knows {LATEST_FORMAT}: use a newer one"
+            )
         self.format = max(self.format, number)
 
     async def claim_name(self, address: str) -> None:
         """Verify that no other node is connected with this node's ID. `address` is this node's cluster address.
 
-        Raises DatabaseRefused, which names both nodes, DatabaseAway or CopyForeign.
+        Raises DatabaseRejected, which names both nodes, DatabaseUnreachable or LocalCopyDiverged.
         """
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + TWIN_SECONDS
+        deadline = loop.time() + DUPLICATE_NODE_WAIT_SECONDS
         session = await self.open()
         try:
             while twins := await session.ask(self.statements.twins, self._process, self._node_id):
                 if loop.time() >= deadline:
                     where = twins[0]["host"] or "another address"
-                    raise DatabaseRefused(
+                    raise DatabaseRejected(
                         f'node_id "{self._node_id}" is taken: a node at {where} runs with it, and this one is'
                         f" {address}. Give each its own, or stop the other one"
                     )
@@ -194,16 +205,18 @@ class Database:
         finally:
             session.end()
 
-    async def _verify_session(self, session: Session) -> None:
-        """Compare the database with this node's copy. Raises CopyForeign."""
+    async def _verify_session(self, session: DatabaseSession) -> None:
+        """Compare the database with this node's copy. Raises LocalCopyDiverged."""
         place = self._place()
-        row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process, NEWEST))[0]
+        row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process, LATEST_FORMAT))[0]
         if row["standbys"]:
             await self._run_proving_query(session, self.statements.prove)
         self.note_format(row["format"])
-        reason = foreign(place, Extent(row["history"], row["last_index"], row["term"]), str(self._folder))
+        reason = describe_divergence(
+            place, LogExtent(row["history"], row["last_index"], row["term"]), str(self._folder)
+        )
         if reason:
-            raise CopyForeign(reason)
+            raise LocalCopyDiverged(reason)
         self.history = row["history"]
         self.knows_place = not place.index or row["term"] is not None
         for risk in find_risks(row["fsync"], row["standbys"], len(self._address.servers)):

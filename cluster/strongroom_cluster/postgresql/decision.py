@@ -6,11 +6,11 @@ from typing import Final
 LEASE_SECONDS: Final = 3.0
 """The leader's lease duration, by the database's clock. If its process dies, its session closes much sooner."""
 
-RETURN_SECONDS: Final = 0.1
+RECONNECT_GRACE_SECONDS: Final = 0.1
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class LeaderRow:
     """The leader row and the last log index, from one query. `holder` is empty if the leader has stepped down."""
 
     term: int
@@ -21,17 +21,17 @@ class Sight:
     last_index: int
 
 
-def is_free(seen: Sight, missing_seconds: float) -> bool:
+def is_leadership_free(seen: LeaderRow, missing_seconds: float) -> bool:
     """Return whether a node may take over. `missing_seconds` is how long the holder's session has been gone.
 
-    A leader that only lost its connection reconnects within `RETURN_SECONDS`, which avoids a failover.
+    A leader that only lost its connection reconnects within `RECONNECT_GRACE_SECONDS`, which avoids a failover.
     """
     is_silent = abs(seen.silence_seconds) > LEASE_SECONDS
-    return not seen.holder or is_silent or missing_seconds >= RETURN_SECONDS
+    return not seen.holder or is_silent or missing_seconds >= RECONNECT_GRACE_SECONDS
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class CopyPosition:
     """The position of a local copy: the index and term of its last entry, and the ID of its history."""
 
     index: int
@@ -40,7 +40,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Extent:
+class LogExtent:
     """The extent of the database's log: its history ID, its last index, and its term for the copy's last entry."""
 
     history: str
@@ -48,7 +48,7 @@ class Extent:
     term: int | None  # None if that entry is no longer in the log
 
 
-def foreign(place: Place, extent: Extent, folder: str) -> str:
+def describe_divergence(place: CopyPosition, extent: LogExtent, folder: str) -> str:
     """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
 
     A diverged copy must not serve requests.

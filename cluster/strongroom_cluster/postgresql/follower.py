@@ -6,33 +6,33 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.postgresql.database import Database
-from strongroom_cluster.postgresql.decision import Sight
-from strongroom_cluster.postgresql.local_copy import Copy
-from strongroom_cluster.postgresql.session import Session
-from strongroom_cluster.postgresql.sleep import pause
+from strongroom_cluster.postgresql.database import DatabaseConnector
+from strongroom_cluster.postgresql.decision import LeaderRow
+from strongroom_cluster.postgresql.local_copy import LocalCopy
+from strongroom_cluster.postgresql.session import DatabaseSession
+from strongroom_cluster.postgresql.sleep import sleep_unless_woken
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-LOOK_SECONDS: Final = 0.1
+POLL_INTERVAL_SECONDS: Final = 0.1
 """How often a standby polls when no read is waiting."""
 
 
-class Follower:
+class DatabaseFollower:
     """Follows the log. One task owns it, but any task may call `ask`. It calls `applied` after applying entries."""
 
     def __init__(
         self,
-        database: Database,
-        copy: Copy,
+        database: DatabaseConnector,
+        copy: LocalCopy,
         applied: Callable[[], None],
-        load: Callable[[Session], Awaitable[None]],
+        load: Callable[[DatabaseSession], Awaitable[None]],
     ) -> None:
         self._database = database
         self._copy = copy
         self._applied = applied
         self._load = load
-        self._session: Session | None = None
+        self._session: DatabaseSession | None = None
         self._fits = True  # the log continues the copy
         self._readers: list[asyncio.Future[int | None]] = []
         self._asked = asyncio.Event()
@@ -51,14 +51,14 @@ class Follower:
     async def wait(self) -> "list[asyncio.Future[int | None]]":
         """Wait for readers or the poll interval, and return the waiting readers. The caller must resolve them all."""
         if not self._readers:
-            await pause(self._asked, LOOK_SECONDS)
+            await sleep_unless_woken(self._asked, POLL_INTERVAL_SECONDS)
         readers, self._readers = self._readers, []
         return readers
 
-    async def look(self, *, proves: bool) -> Sight:
+    async def look(self, *, proves: bool) -> LeaderRow:
         """Read the leader row. With `proves`, also verify that the server is still the primary.
 
-        Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self._open()
         queries = self._database.statements
@@ -68,8 +68,11 @@ class Follower:
         self._database.note_format(row["format"])
         return _parse_leader_row(row)
 
-    async def follow(self) -> Sight:
-        """Apply all entries committed before the call. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+    async def follow(self) -> LeaderRow:
+        """Apply all entries committed before the call.
+
+        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        """
         end = 0
         while True:
             session = await self._open()
@@ -90,7 +93,7 @@ class Follower:
             if self._copy.machine.applied_index >= end:  # the leader may outpace this node forever
                 return seen
 
-    async def _open(self) -> Session:
+    async def _open(self) -> DatabaseSession:
         await self._database.audible.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
@@ -103,17 +106,17 @@ class Follower:
         if self._session is not None:
             self._session.end()
         readers, self._readers = self._readers, []
-        answer(readers, None)
+        resolve_readers(readers, None)
 
 
-def answer(readers: "list[asyncio.Future[int | None]]", index: int | None) -> None:
+def resolve_readers(readers: "list[asyncio.Future[int | None]]", index: int | None) -> None:
     """Resolve all pending readers with the same index."""
     for reader in readers:
         if not reader.done():
             reader.set_result(index)
 
 
-def _parse_leader_row(row: Any) -> Sight:
-    return Sight(
+def _parse_leader_row(row: Any) -> LeaderRow:
+    return LeaderRow(
         row["term"], row["holder"], row["address"], row["silence_seconds"], row["is_connected"], row["last_index"]
     )

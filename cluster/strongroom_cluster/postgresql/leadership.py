@@ -7,18 +7,18 @@ from typing import Final
 import asyncpg
 import structlog
 
-from strongroom_cluster.errors import ProposalUndecided
-from strongroom_cluster.postgresql.database import RETRY_SECONDS, Database
-from strongroom_cluster.postgresql.decision import LEASE_SECONDS, Sight
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, Session
+from strongroom_cluster.errors import ProposalTimedOut
+from strongroom_cluster.postgresql.database import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.postgresql.decision import LEASE_SECONDS, LeaderRow
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-SETTLE_SECONDS_MAX: Final = 5.0
+RESOLVE_TIMEOUT_SECONDS: Final = 5.0
 """How long to wait for the database to return before the outcome of an append counts as unknown."""
 
 
-class Lead:
+class LeaderLease:
     """This node's leadership, used by one task at a time. `node_id` and `address` are published in the leader row.
 
     A term belongs to one session. If that session is lost, a new session raises the term. The update waits for any
@@ -26,16 +26,16 @@ class Lead:
     any other never will be.
     """
 
-    def __init__(self, database: Database, node_id: str, address: str) -> None:
+    def __init__(self, database: DatabaseConnector, node_id: str, address: str) -> None:
         self.term = 0  # 0 if this node is not the leader
         self.since = 0  # the first term of this node's uninterrupted leadership
         self._database = database
         self._node_id = node_id
         self._address = address
-        self._session: Session | None = None
+        self._session: DatabaseSession | None = None
 
-    async def take(self, seen: Sight) -> bool:
-        """Start a term if the leader row is unchanged since `seen`. Raises DatabaseAway or DatabaseRefused."""
+    async def take(self, seen: LeaderRow) -> bool:
+        """Start a term if the leader row is unchanged since `seen`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()
         rows = await session.ask(self._database.statements.take, seen.term, self._node_id, self._address, LEASE_SECONDS)
         self.term = self.since = rows[0]["term"] if rows else 0
@@ -44,12 +44,12 @@ class Lead:
     async def append(self, first: int, entries: Sequence[bytes]) -> int:
         """Append entries from index `first` on. Return the term in which they committed, or 0 if they never will.
 
-        Raises DatabaseRefused if the database rejected them, or ProposalUndecided if it stays unreachable. Leadership
+        Raises DatabaseRejected if the database rejected them, or ProposalTimedOut if it stays unreachable. Leadership
         may be lost during the call.
         """
         try:
             session = await self._open()
-        except ProposalUndecided:
+        except ProposalTimedOut:
             return 0  # it was not sent
         term = self.term
         if not term:
@@ -58,7 +58,7 @@ class Lead:
             rows = await session.ask(
                 self._database.statements.append, term, list(range(first, first + len(entries))), list(entries)
             )
-        except DatabaseAway as error:
+        except DatabaseUnreachable as error:
             _log.warning("append without an answer", index=first, reason=str(error))
             return await self._resolve_append(first, term)
         if not rows:
@@ -67,17 +67,17 @@ class Lead:
         return term
 
     async def restore(self, at: int, state: int, parts: int) -> bool:
-        """Commit a stored snapshot as entry `at`. Return False if it never will be. Raises ProposalUndecided."""
+        """Commit a stored snapshot as entry `at`. Return False if it never will be. Raises ProposalTimedOut."""
         try:
             session = await self._open()
             term = self.term
             return bool(await session.ask(self._database.statements.keep_state, term, state, at, term, parts))
-        except DatabaseRefused as error:
+        except DatabaseRejected as error:
             _log.warning("state not restored", reason=str(error))
             return False
-        except DatabaseAway as error:
+        except DatabaseUnreachable as error:
             self._lose_leadership("nobody knows whether a state was restored")
-            raise ProposalUndecided("the database did not say whether it took the state") from error
+            raise ProposalTimedOut("the database did not say whether it took the state") from error
 
     async def renew(self) -> None:
         """Renew the lease. Leadership may be lost during the call."""
@@ -85,11 +85,11 @@ class Lead:
             session = await self._open()
             if self.term and not await session.ask(self._database.statements.renew, self.term):
                 self._lose_leadership("another node has taken over")
-        except ProposalUndecided:
+        except ProposalTimedOut:
             pass  # leadership is lost
-        except DatabaseAway as error:
+        except DatabaseUnreachable as error:
             _log.warning("session of the leader lost", reason=str(error))
-        except DatabaseRefused as error:
+        except DatabaseRejected as error:
             _log.warning("lead not renewed", reason=str(error))
 
     async def release(self) -> None:
@@ -101,12 +101,12 @@ class Lead:
         if term:
             try:
                 await session.ask(self._database.statements.release, term)
-            except (DatabaseAway, DatabaseRefused) as error:
+            except (DatabaseUnreachable, DatabaseRejected) as error:
                 _log.warning("lead not given up, others wait until it ends", reason=str(error))
         session.end()
 
-    async def _open(self) -> Session:
-        """Return the current term's session, reconnecting if needed. Raises ProposalUndecided if that fails."""
+    async def _open(self) -> DatabaseSession:
+        """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
         await self._database.audible.wait()
         session = self._session
         if session is not None and session.is_open:
@@ -117,23 +117,23 @@ class Lead:
         return self._session
 
     async def _resolve_append(self, index: int, term: int) -> int:
-        """Determine the outcome of an append that got no response. Raises ProposalUndecided."""
+        """Determine the outcome of an append that got no response. Raises ProposalTimedOut."""
         _, found = await self._reconnect_and_fence(self._database.statements.find, index)
         if found[0]["term"] is None and found[0]["is_covered"]:
-            raise ProposalUndecided("another node has led since, and deleted the part of the log that would say")
+            raise ProposalTimedOut("another node has led since, and deleted the part of the log that would say")
         has_happened = found[0]["term"] == term
         _log.info("append settled", index=index, has_happened=has_happened)
         return term if has_happened else 0
 
     async def _reconnect_and_fence(
         self, query: str = "SELECT 1", *arguments: object
-    ) -> "tuple[Session, list[asyncpg.Record]]":
+    ) -> "tuple[DatabaseSession, list[asyncpg.Record]]":
         """Reconnect, raise the term unless another node has taken over, and return the session and `query`'s rows.
 
-        The old session is fenced by then. Raises ProposalUndecided.
+        The old session is fenced by then. Raises ProposalTimedOut.
         """
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + SETTLE_SECONDS_MAX
+        deadline = loop.time() + RESOLVE_TIMEOUT_SECONDS
         while True:
             try:
                 if self._session is not None:
@@ -146,10 +146,10 @@ class Lead:
                     else:
                         self._lose_leadership("another node has taken over")
                 return session, await session.ask(query, *arguments)
-            except (DatabaseAway, DatabaseRefused) as error:
+            except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
                     self._lose_leadership("the database does not answer")
-                    raise ProposalUndecided("the database does not answer") from error
+                    raise ProposalTimedOut("the database does not answer") from error
             await asyncio.sleep(RETRY_SECONDS)
 
     def _lose_leadership(self, reason: str) -> None:

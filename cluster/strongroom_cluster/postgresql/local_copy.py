@@ -9,26 +9,26 @@ import structlog
 
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.postgresql.decision import Place
-from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_NOTHING
-from strongroom_cluster.recovery import Folder, boot_id
+from strongroom_cluster.postgresql.decision import CopyPosition
+from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_NOOP
+from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.entry import RESERVED
 
 _log = structlog.get_logger("strongroom.postgresql")
 
 HISTORY_KEY: Final = RESERVED + b"history"
-NOTHING: Final = bytes([KIND_NOTHING])
+NOOP_ENTRY: Final = bytes([KIND_NOOP])
 """The no-op entry that starts a term."""
 
-COMMAND: Final = bytes([KIND_COMMAND])
+COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 """The prefix of an entry that holds a command."""
 
 
-def open_backend(folder: Folder) -> LMDBBackend:
+def open_backend(folder: StoreDirectory) -> LMDBBackend:
     """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
     marker = folder.marker()
-    if folder.live.exists() and (marker is None or not marker.vouches(boot_id())):
+    if folder.live.exists() and (marker is None or not marker.vouches(read_boot_id())):
         _log.warning("local copy not trusted after a restart of the machine, it is loaded anew")
         shutil.rmtree(folder.live, ignore_errors=True)
     folder.live.mkdir(mode=0o700, exist_ok=True)
@@ -36,7 +36,7 @@ def open_backend(folder: Folder) -> LMDBBackend:
     return LMDBBackend(folder.live)
 
 
-class Copy:
+class LocalCopy:
     """Applies entries to the local copy. Each full replacement increments `era` and calls `on_replaced`."""
 
     def __init__(self, backend: LMDBBackend) -> None:
@@ -48,10 +48,10 @@ class Copy:
         self.on_replaced: list[Callable[[], None]] = []
 
     @property
-    def place(self) -> Place:
+    def place(self) -> CopyPosition:
         """Return the position of the last applied entry."""
         history = self.backend.get(HISTORY_KEY) or b""
-        return Place(self.machine.applied_index, self.machine.applied_term, history.decode())
+        return CopyPosition(self.machine.applied_index, self.machine.applied_term, history.decode())
 
     def begin(self, history: str) -> None:
         """Record the history ID of the database, unless the copy already has one."""
@@ -62,9 +62,9 @@ class Copy:
         """Apply the next entry. Raises CommandInvalid or StoreFull without changing the store."""
         kind = entry[:1]
         self.applied_bytes += len(entry)
-        if kind == COMMAND:
+        if kind == COMMAND_PREFIX:
             self.machine.apply(index, term, entry[1:])
-        elif kind == NOTHING:
+        elif kind == NOOP_ENTRY:
             self.machine.begin(index, term)
         else:
             raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not know")

@@ -7,28 +7,28 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.postgresql.appends import Appends
-from strongroom_cluster.postgresql.compaction import Cleaning
-from strongroom_cluster.postgresql.database import RETRY_SECONDS, Database
-from strongroom_cluster.postgresql.decision import LEASE_SECONDS, Sight, is_free
-from strongroom_cluster.postgresql.follower import Follower, answer
-from strongroom_cluster.postgresql.leadership import Lead
-from strongroom_cluster.postgresql.local_copy import NOTHING, Copy
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, Session
-from strongroom_cluster.postgresql.snapshots import Stored
+from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.postgresql.appends import AppendQueue
+from strongroom_cluster.postgresql.compaction import LogCompactor
+from strongroom_cluster.postgresql.database import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.postgresql.decision import LEASE_SECONDS, LeaderRow, is_leadership_free
+from strongroom_cluster.postgresql.follower import DatabaseFollower, resolve_readers
+from strongroom_cluster.postgresql.leadership import LeaderLease
+from strongroom_cluster.postgresql.local_copy import NOOP_ENTRY, LocalCopy
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.postgresql.snapshots import StoredSnapshot
 from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.notifications import Watchers
-from strongroom_cluster.stats import Ring
+from strongroom_cluster.raft.notifications import LogNotifier
+from strongroom_cluster.stats import ObservationRing
 from strongroom_storage.errors import StoreFull
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-YIELD_SECONDS: Final = 2.0
+STEP_DOWN_WAIT_SECONDS: Final = 2.0
 """How long a node that stepped down waits for another node to take over before it competes again."""
 
-FULL_SECONDS: Final = 1.0
+DISK_FULL_RETRY_SECONDS: Final = 1.0
 """The retry delay after the local copy ran out of disk space."""
 
 _APPLIED_SECONDS_MAX: Final = 1.0
@@ -47,13 +47,13 @@ class PostgresqlLog:
 
     def __init__(
         self,
-        database: Database,
-        copy: Copy,
-        lead: Lead,
+        database: DatabaseConnector,
+        copy: LocalCopy,
+        lead: LeaderLease,
         node_id: str,
         on_failure: Callable[[BaseException], None],
-        load: Callable[[Session | None], Awaitable[None]],
-        cleaning: Cleaning,
+        load: Callable[[DatabaseSession | None], Awaitable[None]],
+        cleaning: LogCompactor,
     ) -> None:
         self.is_stuck = False
         """Whether this node lacks the disk space to apply new entries."""
@@ -73,10 +73,10 @@ class PostgresqlLog:
         self._lead = lead
         self._node_id = node_id
         self._on_failure = on_failure
-        self._watchers = Watchers()
+        self._watchers = LogNotifier()
         self._cleaning = cleaning
-        self._follower = Follower(database, copy, self._applied, load)
-        self._appends = Appends(lead, copy, self._applied, self.until_applied, partial(load, None))
+        self._follower = DatabaseFollower(database, copy, self._applied, load)
+        self._appends = AppendQueue(lead, copy, self._applied, self.until_applied, partial(load, None))
         self._may_lead = False
         self._yields_until = 0.0
         self._missed = (0, 0.0)  # the term whose session is missing, and since when
@@ -87,14 +87,14 @@ class PostgresqlLog:
     # The OrderedLog interface
 
     @property
-    def state(self) -> Leadership:
+    def state(self) -> LeadershipState:
         """Return this node's leadership state."""
         return self._watchers.state
 
     @property
     def is_active(self) -> bool:
         """Return whether this node is the leader and has applied all entries of earlier terms."""
-        return self.state is Leadership.ACTIVE and self._lead.since > 0
+        return self.state is LeadershipState.ACTIVE and self._lead.since > 0
 
     @property
     def lead(self) -> int:
@@ -112,7 +112,7 @@ class PostgresqlLog:
         return self._appends.is_busy
 
     @property
-    def append_seconds(self) -> Ring:
+    def append_seconds(self) -> ObservationRing:
         """Return the latencies of committing proposals in the database and applying them locally."""
         return self._appends.seconds
 
@@ -141,22 +141,22 @@ class PostgresqlLog:
         if self.is_active:
             return self._appends.add(command)
         refused: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        refused.set_exception(ProposalRefused("this node is not active"))
+        refused.set_exception(ProposalRejected("this node is not active"))
         return refused
 
-    async def restore(self, state: Stored) -> int:
+    async def restore(self, state: StoredSnapshot) -> int:
         """Replace the state on every node with a stored snapshot, and return the index at which it takes effect.
 
-        Raises ProposalRefused if nothing was changed, or ProposalUnknown.
+        Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         if not self.is_active:
-            raise ProposalRefused("this node is not active")
+            raise ProposalRejected("this node is not active")
         return await self._appends.restore(state)
 
     async def raise_format(self, node_ids: Collection[str]) -> None:
         """Raise the cluster's format to this version's if this node leads and `node_ids` and all others support it.
 
-        Raises DatabaseAway, DatabaseRefused or CopyForeign.
+        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         if self.is_active:
             await self._database.raise_format(self._lead.term, node_ids)
@@ -164,14 +164,14 @@ class PostgresqlLog:
     async def read_index(self) -> int:
         """Return a locally applied index that covers all writes acknowledged before the call.
 
-        Raises ProposalRefused if the database does not respond.
+        Raises ProposalRejected if the database does not respond.
         """
         if self._running is None or self._running.done():
-            raise ProposalRefused("the log is not running")
+            raise ProposalRejected("the log is not running")
         index = await self._follower.ask()
         if index is None:
             self.reads_refused += 1
-            raise ProposalRefused("this node cannot know what is acknowledged: the database does not answer")
+            raise ProposalRejected("this node cannot know what is acknowledged: the database does not answer")
         return index
 
     def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
@@ -181,7 +181,7 @@ class PostgresqlLog:
         def answered(asked: "asyncio.Future[int | None]") -> None:
             # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
             # reads.
-            answer([proved], asked.result() if self.lead == term else None)
+            resolve_readers([proved], asked.result() if self.lead == term else None)
 
         if self.lead == term and self._running is not None and not self._running.done():
             self._follower.ask().add_done_callback(answered)
@@ -189,7 +189,7 @@ class PostgresqlLog:
             proved.set_result(None)
         return proved
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` with the state now and whenever it changes."""
         self._watchers.on_state.append(listener)
         listener(self.state)
@@ -215,7 +215,10 @@ class PostgresqlLog:
     # Lifecycle
 
     async def start(self) -> None:
-        """Catch up with the database and start following. Raises DatabaseAway, DatabaseRefused or CopyForeign."""
+        """Catch up with the database and start following.
+
+        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        """
         if self._running is None:
             self._record_leader_row(await self._follower.follow())
             self._running = asyncio.get_running_loop().create_task(self._run(), name="postgresql log")
@@ -235,7 +238,7 @@ class PostgresqlLog:
         if self._leading is None:
             return self.leader is not None
         loop = asyncio.get_running_loop()
-        self._yields_until = loop.time() + YIELD_SECONDS
+        self._yields_until = loop.time() + STEP_DOWN_WAIT_SECONDS
         await self._step_down()
         while self.leader in {None, self._node_id} and loop.time() < self._yields_until:
             await self.next_change(self._yields_until - loop.time())
@@ -264,18 +267,18 @@ class PostgresqlLog:
             try:
                 await self._turn(readers)
                 self.is_stuck = False
-            except (DatabaseAway, DatabaseRefused, ProposalUndecided) as error:
+            except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
                 _log.debug("database does not answer", reason=str(error))
-                answer(readers, None)
+                resolve_readers(readers, None)
                 await asyncio.sleep(RETRY_SECONDS)
             except StoreFull as error:
                 if not self.is_stuck:
                     _log.warning("no space for this node's copy, others answer until there is", reason=str(error))
                 self.is_stuck = True
-                answer(readers, None)
-                await asyncio.sleep(FULL_SECONDS)
+                resolve_readers(readers, None)
+                await asyncio.sleep(DISK_FULL_RETRY_SECONDS)
             except Exception as error:  # noqa: BLE001  -- whatever it was, this copy is not to be trusted any more
-                answer(readers, None)
+                resolve_readers(readers, None)
                 self._fail_log(error)
                 return
 
@@ -283,17 +286,17 @@ class PostgresqlLog:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._lead.since:
             if readers:
-                answer(readers, await self._prove_leadership())
+                resolve_readers(readers, await self._prove_leadership())
             return
         seen = None if readers else await self._follower.look(proves=False)
         if seen is None or seen.last_index > self.applied_index:
             seen = await self._follower.follow()
-        answer(readers, self.applied_index)
+        resolve_readers(readers, self.applied_index)
         self._record_leader_row(seen)
-        if is_free(seen, self._measure_leader_absence(seen)) and self._is_willing():
+        if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._is_willing():
             await self._take_leadership(seen)
 
-    def _measure_leader_absence(self, seen: Sight) -> float:
+    def _measure_leader_absence(self, seen: LeaderRow) -> float:
         """Return how long the current leader's session has been gone."""
         now = asyncio.get_running_loop().time()
         if seen.is_connected or self._missed[0] != seen.term:
@@ -313,7 +316,7 @@ class PostgresqlLog:
         is_applied = await self.until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
         return self.applied_index if is_applied and self._lead.since == since else None
 
-    async def _take_leadership(self, seen: Sight) -> None:
+    async def _take_leadership(self, seen: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
         if not await self._lead.take(seen):
             return
@@ -323,10 +326,10 @@ class PostgresqlLog:
                     return
                 self._follower.close()  # the follower is connected to a server other than the one that granted the term
             index = self.applied_index + 1
-            term = await self._lead.append(index, [NOTHING])
+            term = await self._lead.append(index, [NOOP_ENTRY])
             if not term:
                 return
-            self._copy.apply(index, term, NOTHING)
+            self._copy.apply(index, term, NOOP_ENTRY)
             if self._lead.since:
                 self._lead.since = term  # the first entry's term, as others see it; a reconnect may have raised it
             self._applied()
@@ -338,7 +341,7 @@ class PostgresqlLog:
             if self._leading is None:
                 await self._lead.release()
         _log.info("leads", node=self._node_id, term=term, index=index)
-        self._watchers.change(Leadership.ACTIVE)
+        self._watchers.change(LeadershipState.ACTIVE)
         self._note_leader(self._node_id)
 
     async def _serve_as_leader(self) -> None:
@@ -350,14 +353,14 @@ class PostgresqlLog:
             _log.warning("leads no more, there is no space for its copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
-        self._watchers.change(Leadership.STANDBY)
+        self._watchers.change(LeadershipState.STANDBY)
         self._note_leader(None)
         self._cleaning.stop()
         await self._lead.release()
         await asyncio.wait([cleaning])
         self._leading = None
 
-    def _record_leader_row(self, seen: Sight) -> None:
+    def _record_leader_row(self, seen: LeaderRow) -> None:
         self.leader_address = seen.address
         is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
         self.followed = seen.term if is_led else 0
@@ -371,7 +374,7 @@ class PostgresqlLog:
         self._watchers.note_applied(self.applied_index, self._fail_log)
 
     def _fail_log(self, error: BaseException) -> None:
-        if self.state is not Leadership.FAILED:
+        if self.state is not LeadershipState.FAILED:
             _log.error("log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index)
-            self._watchers.change(Leadership.FAILED)
+            self._watchers.change(LeadershipState.FAILED)
             self._on_failure(error)

@@ -3,27 +3,32 @@
 from pathlib import Path
 from typing import Protocol
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.postgresql.database import Database
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused
-from strongroom_cluster.postgresql.snapshots import States, Stored
-from strongroom_cluster.raft.restore.staging import StageDraft, StageRefused, complete
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.postgresql.database import DatabaseConnector
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots, StoredSnapshot
+from strongroom_cluster.raft.restore.staging import StageDraft, StagingRejected, write_restore_metadata
 from strongroom_storage.backend import Backend
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 
-class Log(Protocol):
+class RestorableLog(Protocol):
     """The part of the ordered log that a restore needs."""
 
-    async def restore(self, state: Stored) -> int:
-        """Commit a snapshot at the next index and return that index. Raises ProposalRefused or ProposalUnknown."""
+    async def restore(self, state: StoredSnapshot) -> int:
+        """Commit a snapshot at the next index and return that index.
+
+        Raises ProposalRejected or ProposalOutcomeUnknown.
+        """
         ...
 
 
-class Restoration:
+class DatabaseRestorer:
     """Restores the states of archives. Their drafts are staged in `folder`."""
 
-    def __init__(self, folder: Path, backend: Backend, database: Database, states: States, log: Log) -> None:
+    def __init__(
+        self, folder: Path, backend: Backend, database: DatabaseConnector, states: DatabaseSnapshots, log: RestorableLog
+    ) -> None:
         self.folder = folder
         self._backend = backend
         self._database = database
@@ -34,10 +39,10 @@ class Restoration:
     async def restore(self, draft: StageDraft) -> int:
         """Replace the entire state with a finished draft, and return the index at which it takes effect.
 
-        Raises ProposalRefused if nothing was changed, or ProposalUnknown.
+        Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         self._is_over = False
-        complete(draft.whole, self._backend, 0, 0)
+        write_restore_metadata(draft.whole, self._backend, 0, 0)
         store = LMDBBackend(draft.whole)
         try:
             moment = store.moment()
@@ -47,13 +52,13 @@ class Restoration:
             finally:
                 session.end()
                 moment.close()
-        except (DatabaseAway, DatabaseRefused) as error:
-            raise ProposalRefused(f"the database did not take the state: {error}") from error
+        except (DatabaseUnreachable, DatabaseRejected) as error:
+            raise ProposalRejected(f"the database did not take the state: {error}") from error
         finally:
             store.close()
         try:
             if self._is_over:
-                raise StageRefused("the node stops")
+                raise StagingRejected("the node stops")
             return await self._log.restore(state)
         finally:
             self._states.finish(state)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, fields
 from typing import Final
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import LATEST_FORMAT
 
 NAME_BYTES_MAX: Final = 56
 """PostgreSQL truncates names to 63 bytes, and the longest suffix is `_states`."""
@@ -39,23 +39,23 @@ INSERT INTO {{lead}} VALUES (0, '', '', clock_timestamp(), 0, NULL, gen_random_u
 """
 
 
-class NameInvalid(ClusterError):
+class TablePrefixInvalid(ClusterError):
     """The `table` setting is not a valid prefix for table names."""
 
 
-def quoted(name: str) -> str:
+def quote_identifier(name: str) -> str:
     """Quote an SQL identifier."""
     return '"' + name.replace('"', '""') + '"'
 
 
-def literal(text: str) -> str:
+def quote_literal(text: str) -> str:
     """Quote an SQL string literal, regardless of `standard_conforming_strings`."""
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
 @dataclass(frozen=True, slots=True)
 class Statements:
-    """Every statement, with the names of the tables in it; see `statements`."""
+    """Every statement, with the names of the tables in it; see `build_statements`."""
 
     create: str
     find_schema: str
@@ -123,7 +123,7 @@ _NEXT_TERM: Final = "term + 1 + floor(random() * 1000000)::bigint"
 
 
 _TEMPLATES: Final = Statements(
-    create=_TABLES.replace("{format}", str(NEWEST)),
+    create=_TABLES.replace("{format}", str(LATEST_FORMAT)),
     find_schema=(
         "SELECT schemaname::text FROM pg_tables WHERE tablename = {name} AND schemaname = ANY ($1::text[])"
         " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
@@ -204,14 +204,14 @@ _TEMPLATES: Final = Statements(
 )
 
 
-def statements(prefix: str, schema: str = "") -> Statements:
-    """Build the statements for the tables in `schema` whose names begin with `prefix`. Raises NameInvalid."""
+def build_statements(prefix: str, schema: str = "") -> Statements:
+    """Build the statements for the tables in `schema` whose names begin with `prefix`. Raises TablePrefixInvalid."""
     if not prefix.isprintable() or not 0 < len(prefix.encode()) <= NAME_BYTES_MAX:
-        raise NameInvalid(f"table must have 1 to {NAME_BYTES_MAX} bytes, all of them printable")
-    qualifier = f"{quoted(schema)}." if schema else ""
-    names = {name: qualifier + quoted(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
+        raise TablePrefixInvalid(f"table must have 1 to {NAME_BYTES_MAX} bytes, all of them printable")
+    qualifier = f"{quote_identifier(schema)}." if schema else ""
+    names = {name: qualifier + quote_identifier(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
     texts = {
-        field.name: getattr(_TEMPLATES, field.name).format(name=literal(f"{prefix}_lead"), **names)
+        field.name: getattr(_TEMPLATES, field.name).format(name=quote_literal(f"{prefix}_lead"), **names)
         for field in fields(Statements)
     }
     return Statements(**texts)

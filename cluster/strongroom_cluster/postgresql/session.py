@@ -8,14 +8,14 @@ import asyncpg
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.address import Address
+from strongroom_cluster.postgresql.address import DatabaseAddress
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-CONNECT_SECONDS_MAX: Final = 2.0
-ANSWER_SECONDS_MAX: Final = 3.0
+CONNECT_TIMEOUT_SECONDS: Final = 2.0
+QUERY_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of every statement, far above what the largest needs. It also bounds the wait for a lost standby."""
-MAKE_SECONDS_MAX: Final = 30.0
+CREATE_TIMEOUT_SECONDS: Final = 30.0
 
 # The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
 # node that has vanished. A setting that the server does not know is skipped.
@@ -46,11 +46,11 @@ _READ_ONLY: Final = "25006"  # another server is now the primary
 _BROKEN: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
 
 
-class DatabaseAway(ClusterError):
+class DatabaseUnreachable(ClusterError):
     """The connection was lost or timed out. The statement may have been committed."""
 
 
-class DatabaseRefused(ClusterError):
+class DatabaseRejected(ClusterError):
     """The database rejected the request, and nothing was changed. `is_full` means that it is out of disk space."""
 
     def __init__(self, reason: str, *, is_full: bool = False) -> None:
@@ -58,12 +58,12 @@ class DatabaseRefused(ClusterError):
         self.is_full = is_full
 
 
-class PoolerUnsupported(DatabaseRefused):
+class PoolerUnsupported(DatabaseRejected):
     """A connection pooler shares backends between clients. Retrying cannot help."""
 
 
-class Session:
-    """One connection, used by one task at a time. It is closed after `DatabaseAway`."""
+class DatabaseSession:
+    """One connection, used by one task at a time. It is closed after `DatabaseUnreachable`."""
 
     def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
         self.server = server
@@ -83,11 +83,13 @@ class Session:
         """Return the backend's process ID as sent at login. A pooler sends a fake one."""
         return int(self._connection.get_server_pid())
 
-    async def ask(self, query: str, *arguments: object, seconds: float = ANSWER_SECONDS_MAX) -> "list[asyncpg.Record]":
-        """Run a query and return its rows. Raises DatabaseAway or DatabaseRefused.
+    async def ask(
+        self, query: str, *arguments: object, seconds: float = QUERY_TIMEOUT_SECONDS
+    ) -> "list[asyncpg.Record]":
+        """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
 
         A query is never canceled, because the server would then report a commit that its standby may not have. The
-        connection is terminated instead. For the same reason, a response with a warning raises DatabaseAway.
+        connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
         timer = asyncio.get_running_loop().call_later(seconds, self.end)
         try:
@@ -96,11 +98,11 @@ class Session:
             is_over = self._connection.is_closed() or error.sqlstate == _READ_ONLY
             if is_over or getattr(error, "severity_en", "ERROR") != "ERROR":
                 self.end()
-                raise DatabaseAway(f"{self.server}: {error}") from error
-            raise DatabaseRefused(str(error), is_full=error.sqlstate == _DISK_FULL) from error
+                raise DatabaseUnreachable(f"{self.server}: {error}") from error
+            raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
         except _BROKEN as error:
             self.end()
-            raise DatabaseAway(f"{self.server} does not answer: {str(error) or type(error).__name__}") from error
+            raise DatabaseUnreachable(f"{self.server} does not answer: {str(error) or type(error).__name__}") from error
         except BaseException:
             self.end()
             raise
@@ -108,19 +110,22 @@ class Session:
             timer.cancel()
         if self._warning:
             self.end()
-            raise DatabaseAway(f"{self.server}: {self._warning}")
+            raise DatabaseUnreachable(f"{self.server}: {self._warning}")
         return rows
 
     async def create_once(self, lock: int, create: str, find: str, *arguments: object) -> None:
-        """Run the script `create` unless the query `find` returns a row. Raises DatabaseAway or DatabaseRefused."""
+        """Run the script `create` unless the query `find` returns a row.
+
+        Raises DatabaseUnreachable or DatabaseRejected.
+        """
         try:
-            async with asyncio.timeout(MAKE_SECONDS_MAX), self._connection.transaction():
+            async with asyncio.timeout(CREATE_TIMEOUT_SECONDS), self._connection.transaction():
                 await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
                 if not await self._connection.fetch(find, *arguments):
                     await self._connection.execute(create)
         except (asyncpg.PostgresError, *_BROKEN) as error:
             self.end()
-            refusal = DatabaseRefused if isinstance(error, asyncpg.PostgresError) else DatabaseAway
+            refusal = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
             raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
 
     def end(self) -> None:
@@ -132,8 +137,8 @@ class Session:
             self._warning = str(message.message)
 
 
-async def connect(address: Address, server: tuple[str, int], name: str) -> Session:
-    """Open a session with one server, which must accept writes. Raises DatabaseAway or DatabaseRefused."""
+async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) -> DatabaseSession:
+    """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
     session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
     try:
         session.schemas = (await session.ask(_SEARCH_PATH))[0][0]
@@ -145,14 +150,14 @@ async def connect(address: Address, server: tuple[str, int], name: str) -> Sessi
     return session
 
 
-async def require_session_mode(address: Address, server: tuple[str, int], name: str) -> None:
+async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], name: str) -> None:
     """Check that each connection to a server keeps a backend to itself, as locks and settings need.
 
     A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
     one, or rotates them, so that one client sees several. The probe leaves no setting and no prepared statement on a
-    backend that other clients may get. Raises PoolerUnsupported, DatabaseAway or DatabaseRefused.
+    backend that other clients may get. Raises PoolerUnsupported, DatabaseUnreachable or DatabaseRejected.
     """
-    sessions: list[Session] = []
+    sessions: list[DatabaseSession] = []
     try:
         sessions.append(await _log_in(address, server, name, statement_cache_size=0))
         if (await sessions[0].ask(_BACKEND))[0][0] == sessions[0].announced_pid:
@@ -169,12 +174,14 @@ async def require_session_mode(address: Address, server: tuple[str, int], name: 
         )
 
 
-async def _log_in(address: Address, server: tuple[str, int], name: str, **driver_options: int) -> Session:
+async def _log_in(
+    address: DatabaseAddress, server: tuple[str, int], name: str, **driver_options: int
+) -> DatabaseSession:
     host, port = server
     where = f"{host}:{port}"
     began = time.monotonic()
     try:
-        async with asyncio.timeout(CONNECT_SECONDS_MAX):
+        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
             connection = await asyncpg.connect(
                 address.url,
                 host=host,
@@ -185,11 +192,11 @@ async def _log_in(address: Address, server: tuple[str, int], name: str, **driver
                 **driver_options,
             )
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
-        raise DatabaseRefused(f"{where}: {error}") from error
+        raise DatabaseRejected(f"{where}: {error}") from error
     except TimeoutError as error:
-        raise DatabaseAway(f"{where} does not answer within {time.monotonic() - began:.0f} s") from error
+        raise DatabaseUnreachable(f"{where} does not answer within {time.monotonic() - began:.0f} s") from error
     except asyncpg.TargetServerAttributeNotMatched as error:
-        raise DatabaseAway(f"{where} is read-only") from error
+        raise DatabaseUnreachable(f"{where} is read-only") from error
     except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:
-        raise DatabaseAway(f"{where}: {error}") from error
-    return Session(connection, where)
+        raise DatabaseUnreachable(f"{where}: {error}") from error
+    return DatabaseSession(connection, where)

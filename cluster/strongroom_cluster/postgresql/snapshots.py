@@ -10,10 +10,10 @@ from typing import Final, NamedTuple, TypeVar
 
 import structlog
 
-from strongroom_cluster.postgresql.database import CopyForeign, Database
+from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
 from strongroom_cluster.postgresql.local_copy import HISTORY_KEY
-from strongroom_cluster.postgresql.session import DatabaseRefused, Session
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, stream
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, stream_snapshot
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import APPLIED_KEY
@@ -30,7 +30,7 @@ _STEP_PARTS: Final = 64
 _APPLIED: Final = Struct(">QQ")
 
 
-class Stored(NamedTuple):
+class StoredSnapshot(NamedTuple):
     """A snapshot in the database, as of the entry with index `at`."""
 
     id: int
@@ -39,27 +39,29 @@ class Stored(NamedTuple):
     parts: int
 
 
-class States:
+class DatabaseSnapshots:
     """Reads and writes snapshots. `lead` returns this node's term, or 0; only the leader writes."""
 
-    def __init__(self, database: Database, lead: Callable[[], int]) -> None:
+    def __init__(self, database: DatabaseConnector, lead: Callable[[], int]) -> None:
         self._database = database
         self._lead = lead
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
         self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
 
-    async def newest(self, session: Session) -> Stored | None:
+    async def newest(self, session: DatabaseSession) -> StoredSnapshot | None:
         """Return the latest committed snapshot, or None."""
         rows = await session.ask(self._database.statements.newest)
-        return Stored(*rows[0]) if rows else None
+        return StoredSnapshot(*rows[0]) if rows else None
 
-    async def put(self, session: Session, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> Stored:
-        """Upload the parts of a snapshot, which `keep` then commits. Raises DatabaseAway or DatabaseRefused.
+    async def put(
+        self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], at: int, term: int
+    ) -> StoredSnapshot:
+        """Upload the parts of a snapshot, which `keep` then commits. Raises DatabaseUnreachable or DatabaseRejected.
 
         The parts are protected from `clean` until `finish`.
         """
-        pieces = _parts(stream(records, at, term))
-        state = Stored(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
+        pieces = _parts(stream_snapshot(records, at, term))
+        state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
         self._unfinished.add(state.id)
         try:
             while (part := await self._run(next, pieces, None)) is not None:
@@ -70,23 +72,23 @@ class States:
             raise
         return state
 
-    def finish(self, state: Stored) -> None:
+    def finish(self, state: StoredSnapshot) -> None:
         """Allow `clean` to delete a snapshot's parts unless the snapshot is committed."""
         self._unfinished.discard(state.id)
 
-    async def keep(self, session: Session, state: Stored) -> None:
+    async def keep(self, session: DatabaseSession, state: StoredSnapshot) -> None:
         """Commit a snapshot if all its parts exist and this node still leads.
 
-        Raises DatabaseAway or DatabaseRefused.
+        Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
             if not await session.ask(self._database.statements.keep_state, self._lead(), *state):
-                raise DatabaseRefused("another node leads, or parts of the state are gone")
+                raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
             self.finish(state)
         _log.info("state written", index=state.at, bytes_max=state.parts * PART_BYTES)
 
-    async def clean(self, session: Session, at: int, entries: int, size: int) -> None:
+    async def clean(self, session: DatabaseSession, at: int, entries: int, size: int) -> None:
         """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
 
         The latest entries are retained, up to `entries` in number and `size` in bytes.
@@ -100,26 +102,27 @@ class States:
         while await session.ask(texts.drop_parts, lead, _STEP_PARTS, list(self._unfinished)):
             pass
 
-    async def load(self, session: Session, folder: Path, above: int) -> Path:
+    async def load(self, session: DatabaseSession, folder: Path, above: int) -> Path:
         """Download the latest snapshot into a new store in `folder`, and return the path of its data file.
 
-        Raises DatabaseAway, DatabaseRefused, or CopyForeign if there is no complete snapshot after index `above`.
+        Raises DatabaseUnreachable, DatabaseRejected, or LocalCopyDiverged if there is no complete snapshot after index
+        `above`.
         """
         missed = None
         while True:
             state = await self.newest(session)
             if state is not None and state == missed:
-                raise CopyForeign(f"the database lacks parts of the state of entry {state.at}: restore a backup")
+                raise LocalCopyDiverged(f"the database lacks parts of the state of entry {state.at}: restore a backup")
             if state is None or state.at <= above:
-                raise CopyForeign(f"the database lacks entry {above + 1}, and has no state of a later one")
+                raise LocalCopyDiverged(f"the database lacks entry {above + 1}, and has no state of a later one")
             if await self._fetch(session, state, folder):
                 _log.info("state loaded", index=state.at)
                 return folder / DATA_FILE
             missed = state
 
-    async def _fetch(self, session: Session, state: Stored, folder: Path) -> bool:
+    async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, folder: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        draft, parser = await self._run(_create_draft, folder), Parser()
+        draft, parser = await self._run(_create_draft, folder), SnapshotParser()
         try:
             for part in range(state.parts):
                 rows = await session.ask(self._database.statements.get_part, state.id, part)
@@ -149,7 +152,7 @@ def _create_draft(folder: Path) -> LMDBBackend:
     return LMDBBackend(folder)
 
 
-def _append_records(parser: Parser, draft: LMDBBackend, data: bytes) -> None:
+def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> None:
     if records := parser.take(data):
         draft.append(records)
 

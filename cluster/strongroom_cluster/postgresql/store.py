@@ -7,35 +7,35 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, Handler, refuse
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.peer_connections import Peering
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.postgresql.address import Address
-from strongroom_cluster.postgresql.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, Cleaning
-from strongroom_cluster.postgresql.database import CopyForeign, Database
-from strongroom_cluster.postgresql.leadership import Lead
-from strongroom_cluster.postgresql.local_copy import Copy, open_backend
+from strongroom_cluster.peer_connections import PeerConnections
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.postgresql.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
+from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.postgresql.leadership import LeaderLease
+from strongroom_cluster.postgresql.local_copy import LocalCopy, open_backend
 from strongroom_cluster.postgresql.log import PostgresqlLog
-from strongroom_cluster.postgresql.restore import Restoration
-from strongroom_cluster.postgresql.schema import statements
-from strongroom_cluster.postgresql.session import Session
-from strongroom_cluster.postgresql.snapshots import States
-from strongroom_cluster.raft.certificates import Credentials
-from strongroom_cluster.recovery import Folder
-from strongroom_cluster.store import Files
-from strongroom_storage.backends.lmdb import LMDBBackend, Moment
+from strongroom_cluster.postgresql.restore import DatabaseRestorer
+from strongroom_cluster.postgresql.schema import build_statements
+from strongroom_cluster.postgresql.session import DatabaseSession
+from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
+from strongroom_cluster.raft.certificates import NodeCredentials
+from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.store import StoreFiles
+from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.errors import StorageError, StoreDamaged
+from strongroom_storage.errors import StorageError, StoreCorrupt
 
-FOLDER = "postgresql"
+LOCAL_COPY_DIRECTORY = "postgresql"
 """The local copy's subdirectory in the node's data directory, which leaves another storage's files untouched."""
 
-LOADING = "loading"
-"""The subdirectory of `FOLDER` for a snapshot that is being downloaded."""
+LOADING_DIRECTORY = "loading"
+"""The subdirectory of `LOCAL_COPY_DIRECTORY` for a snapshot that is being downloaded."""
 
-STAGED = "staged"
-"""The subdirectory of `FOLDER` for archives that are being restored."""
+STAGED_DIRECTORY = "staged"
+"""The subdirectory of `LOCAL_COPY_DIRECTORY` for archives that are being restored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class PostgresqlSettings:
     host: str
     port: int
     address: str  # host:port that the other nodes dial
-    database: Address = field(repr=False)
+    database: DatabaseAddress = field(repr=False)
     table: str = "strongroom"
     may_create: bool = True
     connect_retries_max: int = 1
@@ -65,28 +65,28 @@ class PostgresqlStore:
     def __init__(
         self,
         settings: PostgresqlSettings,
-        files: Files,
-        copy: Copy,
-        database: Database,
+        files: StoreFiles,
+        copy: LocalCopy,
+        database: DatabaseConnector,
         log: PostgresqlLog,
-        answer: Handler,
+        answer: ForwardHandler,
         clock: Callable[[], float],
-        states: States,
+        states: DatabaseSnapshots,
     ) -> None:
         self.settings = settings
         self.backend = files.backend
         self.log = log
         self.group = GroupCommit(log, shortage=lambda: "the database has no space left")
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
-        self.peering = Peering(settings.host, settings.port, None, answer, lambda _node: True)
+        self.peering = PeerConnections(settings.host, settings.port, None, answer, lambda _node: True)
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
         self._files = files
         self._copy = copy
         self._database = database
         self._states = states
-        (self.folder / STAGED).mkdir(mode=0o700, exist_ok=True)
-        self.restoration = Restoration(self.folder / STAGED, files.backend, database, states, log)
+        (self.folder / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
+        self.restoration = DatabaseRestorer(self.folder / STAGED_DIRECTORY, files.backend, database, states, log)
         self._is_closed = False
         copy.on_replaced.append(self.group.renounce)
         log.watch_leader(self._follow_leader)
@@ -110,7 +110,7 @@ class PostgresqlStore:
         """Return the index of the last applied entry."""
         return self.log.applied_index
 
-    def moment(self) -> tuple[Moment, int, int]:
+    def moment(self) -> tuple[LMDBReadView, int, int]:
         """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         place = self._copy.place
         return self.backend.moment(), place.index, place.term
@@ -134,13 +134,13 @@ class PostgresqlStore:
             )
             await self._database.claim_name(self.settings.address)
             await self.log.start()
-        except CopyForeign as error:
-            raise StoreDamaged(str(error)) from error
+        except LocalCopyDiverged as error:
+            raise StoreCorrupt(str(error)) from error
         except ClusterError as error:
             raise StorageError(f"the database cannot be used: {error}") from error
         self._files.watch_memory()
 
-    def connect(self, credentials: Credentials) -> None:
+    def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
         if self.peering.is_open:
             self.peering.renew(credentials)
@@ -171,13 +171,16 @@ class PostgresqlStore:
         await self.log.close()
         self.barrier.seal()
         self._states.close()
-        await self._files.close(is_clean=self.log.state is not Leadership.FAILED)
+        await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
-    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
-        """Forward a request to the active node. Raises ForwardRefused if it had no effect, or ForwardUnknown."""
+    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
+        """Forward a request to the active node.
+
+        Raises ForwardRejected if it had no effect, or ForwardOutcomeUnknown.
+        """
         leader = self.log.leader
         if leader is None or leader == self.settings.node_id:
-            raise ForwardRefused("no other node is known to be active")
+            raise ForwardRejected("no other node is known to be active")
         return await self.peering.forward(leader, self.log.leader_address, header, payload, patience_seconds)
 
 
@@ -187,29 +190,31 @@ def open_postgresql_store(
     *,
     on_failure: Callable[[BaseException], None] = lambda _error: None,
     clock: Callable[[], float] = time.time,
-    answer: Handler = refuse,
+    answer: ForwardHandler = reject_request,
 ) -> PostgresqlStore:
     """Open or create a node's local copy in a directory. `start` connects to the database.
 
     `on_failure` is called once if the node must stop. `answer` handles requests that other nodes forward. Raises
-    StoreLocked, StoreDamaged, or NameInvalid for an invalid table name.
+    StoreLocked, StoreCorrupt, or NameInvalid for an invalid table name.
     """
-    statements(settings.table)  # reject a bad name before the directory is locked
-    folder = Folder(path / FOLDER)
+    build_statements(settings.table)  # reject a bad name before the directory is locked
+    folder = StoreDirectory(path / LOCAL_COPY_DIRECTORY)
     try:
         backend = open_backend(folder)
     except BaseException:
         folder.unlock()
         raise
-    copy = Copy(backend)
-    database = Database(settings.database, settings.table, lambda: copy.place, folder.path, settings.node_id)
-    lead = Lead(database, settings.node_id, settings.address)
-    states = States(database, lambda: lead.term)
-    cleaning = Cleaning(database, copy, states, lambda: lead.term, settings.log_bytes_min, settings.trailing_entries)
+    copy = LocalCopy(backend)
+    database = DatabaseConnector(settings.database, settings.table, lambda: copy.place, folder.path, settings.node_id)
+    lead = LeaderLease(database, settings.node_id, settings.address)
+    states = DatabaseSnapshots(database, lambda: lead.term)
+    cleaning = LogCompactor(
+        database, copy, states, lambda: lead.term, settings.log_bytes_min, settings.trailing_entries
+    )
 
     loading = asyncio.Lock()
 
-    async def load(session: Session | None) -> None:
+    async def load(session: DatabaseSession | None) -> None:
         """Load the latest snapshot. `session` is None for a snapshot that this node has restored.
 
         If the node loses leadership during that load, its follower requests the same snapshot; only the first call
@@ -221,11 +226,11 @@ def open_postgresql_store(
                 return
             opened = session or await database.open()
             try:
-                file = await states.load(opened, folder.path / LOADING, above=copy.place.index)
+                file = await states.load(opened, folder.path / LOADING_DIRECTORY, above=copy.place.index)
             finally:
                 if session is None:
                     opened.end()
             copy.replace(file, is_restored=session is None)
 
     log = PostgresqlLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
-    return PostgresqlStore(settings, Files(folder, backend), copy, database, log, answer, clock, states)
+    return PostgresqlStore(settings, StoreFiles(folder, backend), copy, database, log, answer, clock, states)

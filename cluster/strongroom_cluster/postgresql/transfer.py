@@ -9,43 +9,43 @@ from typing import Final
 
 from strongroom_cluster.postgresql.decision import LEASE_SECONDS
 from strongroom_cluster.postgresql.store import PostgresqlSettings, PostgresqlStore, open_postgresql_store
-from strongroom_cluster.transfer import State, TransferRefused, held
+from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 
-LEAD_SECONDS_MAX: Final = LEASE_SECONDS + 2
+LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 """Longer than the lease of a node that has vanished without stepping down."""
 
 _FIRST: Final = b"\x01"  # all internal keys sort before this one
 
 
-async def fill_database(settings: PostgresqlSettings, state: State) -> None:
+async def fill_database(settings: PostgresqlSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
-    async with leading(settings) as store:
+    async with hold_leadership(settings) as store:
         if store.backend.seeker()(_FIRST) or state.at <= store.applied_index:
-            raise TransferRefused("the tables are in use: drop them, or choose other names with `table`")
+            raise TransferRejected("the tables are in use: drop them, or choose other names with `table`")
         await store.put(state.records(), state.at, state.term)
 
 
 @asynccontextmanager
-async def database_state(settings: PostgresqlSettings) -> AsyncIterator[State]:
+async def open_database_state(settings: PostgresqlSettings) -> AsyncIterator[ExportedState]:
     """Yield the state in the tables, while holding leadership so that no node can write. Raises StorageError."""
-    async with leading(settings) as store:
-        with held(store.backend) as state:
+    async with hold_leadership(settings) as store:
+        with open_state(store.backend) as state:
             yield state
 
 
 @asynccontextmanager
-async def leading(settings: PostgresqlSettings) -> AsyncIterator[PostgresqlStore]:
+async def hold_leadership(settings: PostgresqlSettings) -> AsyncIterator[PostgresqlStore]:
     """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
     with TemporaryDirectory(prefix="strongroom-") as folder:
         store = open_postgresql_store(Path(folder), settings)
         try:
             await store.start()
             store.log.enter()
-            deadline = asyncio.get_running_loop().time() + LEAD_SECONDS_MAX
+            deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
             while not store.log.is_active:
                 if asyncio.get_running_loop().time() > deadline:
-                    raise TransferRefused("a node works with this database: stop all nodes first")
-                await store.log.next_change(LEAD_SECONDS_MAX)
+                    raise TransferRejected("a node works with this database: stop all nodes first")
+                await store.log.next_change(LEADERSHIP_TIMEOUT_SECONDS)
             yield store
         finally:
             await store.close()

@@ -21,10 +21,10 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.memory_file import expose_as_file
 
-AUTHORITY_DAYS: Final = 3650
-NODE_DAYS: Final = 30
+CA_VALIDITY_DAYS: Final = 3650
+NODE_VALIDITY_DAYS: Final = 30
 # Grace period for a member to reconnect with its current certificate after the CA of its old one is retired.
-FAREWELL_SECONDS: Final = 5.0
+TLS_SHUTDOWN_SECONDS: Final = 5.0
 # Tolerated clock skew between nodes. Backdating does not help an attacker: the key did not exist before issuance.
 _SKEW: Final = dt.timedelta(days=1)
 
@@ -34,7 +34,7 @@ class CertificateInvalid(ClusterError):
 
 
 @dataclass(frozen=True, slots=True)
-class Authority:
+class ClusterCA:
     """The cluster's CA. Its key must be stored behind the barrier."""
 
     certificate: bytes  # PEM
@@ -42,7 +42,7 @@ class Authority:
 
 
 @dataclass(frozen=True, slots=True)
-class Credentials:
+class NodeCredentials:
     """A node's certificate and key, and the CAs that it trusts: one, or two during a rotation."""
 
     certificate: bytes
@@ -50,7 +50,7 @@ class Credentials:
     trusted: bytes = b""
 
 
-def make_authority(now: float) -> Authority:
+def generate_ca(now: float) -> ClusterCA:
     """Generate a CA. `now` is in Unix seconds."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
@@ -62,16 +62,18 @@ def make_authority(now: float) -> Authority:
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(moment - _SKEW)
-        .not_valid_after(moment + dt.timedelta(days=AUTHORITY_DAYS))
+        .not_valid_after(moment + dt.timedelta(days=CA_VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Authority(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
+    return ClusterCA(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
 
 
-def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes = b"") -> Credentials:
+def issue_node_certificate(
+    authority: ClusterCA, node_id: str, now: float, *, also_trusted: bytes = b""
+) -> NodeCredentials:
     """Issue a node certificate that is valid for 30 days and should be renewed halfway through.
 
     During a CA rotation, `also_trusted` is the other CA's certificate. First every node trusts both CAs, then every
@@ -90,7 +92,7 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(moment - _SKEW)
-        .not_valid_after(min(moment + dt.timedelta(days=NODE_DAYS), issuer.not_valid_after_utc))
+        .not_valid_after(min(moment + dt.timedelta(days=NODE_VALIDITY_DAYS), issuer.not_valid_after_utc))
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(node_id)]), critical=True)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_build_key_usage(signs_certificates=False), critical=True)
@@ -101,10 +103,10 @@ def issue(authority: Authority, node_id: str, now: float, *, also_trusted: bytes
         .sign(issuer_key, hashes.SHA256())
     )
     pem = certificate.public_bytes(serialization.Encoding.PEM)
-    return Credentials(pem, _encode_key(key), authority.certificate + also_trusted)
+    return NodeCredentials(pem, _encode_key(key), authority.certificate + also_trusted)
 
 
-def renewal_due(credentials: Credentials, now: float) -> bool:
+def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
     """Return whether half of the certificate's lifetime has passed. `now` is in Unix seconds.
 
     Renewal is also due if the certificate is not yet valid: it was issued while the clock was ahead, and peers reject
@@ -115,11 +117,13 @@ def renewal_due(credentials: Credentials, now: float) -> bool:
     return not begin <= _to_datetime(now) < begin + (end - begin) / 2
 
 
-def make_context(credentials: Credentials, *, is_server: bool, protocols: Sequence[str] = ()) -> ssl.SSLContext:
+def create_tls_context(
+    credentials: NodeCredentials, *, is_server: bool, protocols: Sequence[str] = ()
+) -> ssl.SSLContext:
     """Create a mutual TLS 1.3 context that trusts only the cluster's CA.
 
-    `peer_of` checks names instead of the TLS library, because a node ID need not be a hostname. `protocols` are offered
-    through ALPN (RFC 7301).
+    `identify_peer` checks names instead of the TLS library, because a node ID need not be a hostname. `protocols` are
+    offered through ALPN (RFC 7301).
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -143,7 +147,7 @@ def load_chain(context: ssl.SSLContext, certificate: bytes, key: SecretBytes) ->
         context.load_cert_chain(path)
 
 
-def peer_of(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
+def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
     """Return the node ID in the peer's certificate and the format negotiated in the handshake.
 
     Raises CertificateInvalid unless the certificate names exactly one node and one of `protocols` was negotiated.

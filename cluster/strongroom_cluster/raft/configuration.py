@@ -4,33 +4,33 @@ from dataclasses import replace
 from typing import Final
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.disk.space import Outlook, look
-from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.membership import Members, common_format, decode_members
-from strongroom_cluster.raft.replication.progress import Progress
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.disk.space import DiskOutlook, assess_outlook
+from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.membership import Members, decode_members, find_common_format
+from strongroom_cluster.raft.replication.progress import FollowerProgress
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # A sentinel that no log contains, so that the next configuration is always adopted.
 _NOTHING_SEEN: Final = (-1, b"")
 
 
-class Configuration:
+class ClusterConfiguration:
     """The latest configuration in this node's log, and the peers that the node connects to as a result.
 
     `progress` is the leader's replication state for each peer. `connected` maps each reachable peer to the latest
     format that it reads. `outlook` reports whether their disk space lets a leader commit.
     """
 
-    def __init__(self, place: Place, raft: Library) -> None:
+    def __init__(self, place: RaftContext, raft: SyncObjRaft) -> None:
         self._place = place
         self._raft = raft
         self.members = Members()
-        self.progress: dict[str, Progress] = {}
+        self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
-        self.outlook = Outlook()
+        self.outlook = DiskOutlook()
         self.leaving: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
         self.rescue = place.rescue
         self.disowned_by: set[str] = set()  # nodes reporting that this node is not a member
@@ -68,7 +68,7 @@ class Configuration:
         if peer in self.members.voters:
             self.disowned_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._place.events.log(Event.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
+            self._place.events.log(RaftEvent.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
 
     def note_owned(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
@@ -78,7 +78,7 @@ class Configuration:
         else:
             self.disowned_by.discard(peer)
         if was_excluded and not self.is_excluded:
-            self._place.events.log(Event.INCLUDED, told_by=peer)
+            self._place.events.log(RaftEvent.INCLUDED, told_by=peer)
 
     # Membership
 
@@ -103,7 +103,7 @@ class Configuration:
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
             self._place.events.log(
-                Event.MEMBERS, index=self._members_at, voters=voters, learners=learners, format=members.format
+                RaftEvent.MEMBERS, index=self._members_at, voters=voters, learners=learners, format=members.format
             )
         self.members = members
         self._update_peers()
@@ -129,9 +129,9 @@ class Configuration:
 
     def unwritten(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
-        if self.members.format >= NEWEST and self.rescue is None:
+        if self.members.format >= LATEST_FORMAT and self.rescue is None:
             return None
-        known = common_format(self.members, self._place.name, self.connected)
+        known = find_common_format(self.members, self._place.name, self.connected)
         is_decided = self._place.journal.members_index <= self._raft.commit_index
         if is_decided and (self.is_rescued or known > self.members.format):
             return replace(self.members, format=known)
@@ -179,7 +179,7 @@ class Configuration:
         """Reset the followers' progress: acks from earlier terms are not valid in this one."""
         for peer in self.progress.values():
             peer.end_snapshot()
-        self.progress = {name: Progress(self._place.journal.last_index + 1) for name in self.progress}
+        self.progress = {name: FollowerProgress(self._place.journal.last_index + 1) for name in self.progress}
 
     def may_send(self, peer: str) -> bool:
         """Return whether entries may be sent to a peer. A removed node gets its removal only once it is committed.
@@ -204,7 +204,7 @@ class Configuration:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         others = [progress[name].room for name in voters if name in self.connected and name in progress]
-        self.outlook = look(len(voters), self._place.space.room, others)
+        self.outlook = assess_outlook(len(voters), self._place.space.room, others)
 
     def _reset_peer(self, name: str) -> None:
         self.leaving.pop(name, None)
@@ -221,7 +221,7 @@ class Configuration:
         for gone in set(self.progress) - set(addresses):
             self.progress.pop(gone).end_snapshot()
         for name in sorted(addresses):
-            self.progress.setdefault(name, Progress(self._place.journal.last_index + 1))
+            self.progress.setdefault(name, FollowerProgress(self._place.journal.last_index + 1))
         voters = set(self.members.voters) - {self._place.name}
         self._raft.set_nodes(voters, set(addresses) - voters)
         self._place.network.set_peers(addresses)

@@ -7,20 +7,20 @@ from typing import Protocol
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.disk.space import Space
-from strongroom_cluster.raft.events import RaftEvents
+from strongroom_cluster.raft.disk.space import DiskSpace
+from strongroom_cluster.raft.events import RaftEventLogger
 from strongroom_cluster.raft.replication.log_matching import ALL_CORRECTIONS, Corrections
 from strongroom_cluster.raft.replication.progress import SnapshotReader
-from strongroom_cluster.raft.restore.quorum_recovery import Rescue
-from strongroom_cluster.raft.stats import Stats
-from strongroom_cluster.raft.timeouts import Timings
-from strongroom_cluster.sync_speed import Pace
+from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.stats import RaftStats
+from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.sync_speed import SyncSpeed
 
 # Called with None once a chunk is stored or the complete state is durable, otherwise with the error.
-Stored = Callable[[BaseException | None], None]
+StoredCallback = Callable[[BaseException | None], None]
 
 
-class Network(Protocol):
+class RaftNetwork(Protocol):
     """The outgoing message transport. Losing a message is not an error."""
 
     def send(self, peer: str, message: wire.Message) -> None:
@@ -68,11 +68,11 @@ class SnapshotWriter(Protocol):
 class StageWriter(Protocol):
     """An incoming state that is being staged for a restore."""
 
-    def write(self, data: bytes, stored: Stored) -> None:
+    def write(self, data: bytes, stored: StoredCallback) -> None:
         """Accept the next chunk and call `stored`, possibly later."""
         ...
 
-    def finish(self, stored: Stored) -> None:
+    def finish(self, stored: StoredCallback) -> None:
         """Verify the state, make it durable under its ID, and call `stored`."""
         ...
 
@@ -81,7 +81,7 @@ class StageWriter(Protocol):
         ...
 
 
-class Stages(Protocol):
+class StagedStates(Protocol):
     """Durable states staged next to the store, by ID."""
 
     def has(self, stage: bytes) -> bool:
@@ -101,14 +101,14 @@ class Stages(Protocol):
         ...
 
 
-class Machine(Protocol):
+class ReplicatedStateMachine(Protocol):
     """The state machine, which applies commands and supports snapshots.
 
     `stages` are the states that a restore can install. `era` counts replacements of the entire state. `is_restored` is
     true if the last replacement was a restore rather than a leader's snapshot.
     """
 
-    stages: Stages
+    stages: StagedStates
     era: int
     is_restored: bool
 
@@ -134,7 +134,7 @@ class Machine(Protocol):
         ...
 
 
-class Duties(Protocol):
+class LibraryCallbacks(Protocol):
     """The callbacks that pysyncobj invokes synchronously while it runs."""
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
@@ -171,7 +171,7 @@ class Duties(Protocol):
 
 
 @dataclass(slots=True, kw_only=True)
-class Place:
+class RaftContext:
     """The context in which a node's consensus runs.
 
     `random` returns a number in [0, 1). `rescued` is called once the configuration in `rescue` is no longer needed.
@@ -179,18 +179,18 @@ class Place:
 
     name: str
     journal: RaftJournal
-    machine: Machine
-    network: Network
-    timings: Timings
+    machine: ReplicatedStateMachine
+    network: RaftNetwork
+    timings: RaftTimings
     random: Callable[[], float]
-    space: Space = field(default_factory=Space)
-    stats: Stats = field(default_factory=Stats)
-    pace: Pace = field(default_factory=Pace)
-    rescue: Rescue | None = None
+    space: DiskSpace = field(default_factory=DiskSpace)
+    stats: RaftStats = field(default_factory=RaftStats)
+    pace: SyncSpeed = field(default_factory=SyncSpeed)
+    rescue: QuorumRecovery | None = None
     rescued: Callable[[], None] = lambda: None
     corrections: Corrections = ALL_CORRECTIONS
-    events: RaftEvents = field(init=False)
+    events: RaftEventLogger = field(init=False)
 
     def __post_init__(self) -> None:
         """Create this node's event logger."""
-        self.events = RaftEvents(self.name, now)
+        self.events = RaftEventLogger(self.name, now)

@@ -7,35 +7,35 @@ returns and then calls `synced`. Every method runs to completion without blockin
 from collections.abc import Callable
 from typing import assert_never
 
-from strongroom_cluster.errors import ProposalFull, ProposalRefused
-from strongroom_cluster.formats import OLDEST
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
+from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.disk.journal import Write
-from strongroom_cluster.raft.disk.monitor import Disks
-from strongroom_cluster.raft.disk.space import Part, Room
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.disk.journal import JournalWrite
+from strongroom_cluster.raft.disk.monitor import DiskMonitor
+from strongroom_cluster.raft.disk.space import DiskConsumer, DiskStatus
 from strongroom_cluster.raft.elections import Elections
-from strongroom_cluster.raft.entries import Entries
-from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.entries import EntryPipeline
+from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.fail_stop import FailStop
-from strongroom_cluster.raft.leadership_transfer import Handover
+from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.membership import Members, encode_members, require_single_change
-from strongroom_cluster.raft.read_index.protocol import ReadIndexes
-from strongroom_cluster.raft.read_index.queues import Answer, FollowerReads
-from strongroom_cluster.raft.replication.follower import Following
-from strongroom_cluster.raft.replication.leader import Followers
-from strongroom_cluster.raft.replication.log_matching import OwedAck
-from strongroom_cluster.raft.restore.catchup import Catchup
-from strongroom_cluster.raft.restore.coordinator import Restoration, Settled
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.read_index.protocol import ReadIndexProtocol
+from strongroom_cluster.raft.read_index.queues import FollowerReads, ReadCallback
+from strongroom_cluster.raft.replication.follower import FollowerReplication
+from strongroom_cluster.raft.replication.leader import LeaderReplication
+from strongroom_cluster.raft.replication.log_matching import DeferredAck
+from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
+from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
-class Core:
+class RaftCore:
     """Owns and drives the components of one node's consensus. `wake` requests a `pump` from the driver."""
 
-    def __init__(self, place: Place, wake: Callable[[], None]) -> None:
+    def __init__(self, place: RaftContext, wake: Callable[[], None]) -> None:
         self.name = place.name
         self.journal = place.journal
         self.network = place.network
@@ -45,24 +45,24 @@ class Core:
         self.wake = wake
         self.failure: BaseException | None = None
         self._asked = asked = FollowerReads(int(place.random() * (1 << 48)))
-        self.owed = owed = OwedAck()
-        self.raft = raft = Library(place, _Duties(self))
-        self.configuration = members = Configuration(place, raft)
-        self.disks = Disks(place, raft, members)
-        self.handover = Handover(place, raft, members)
+        self.owed = owed = DeferredAck()
+        self.raft = raft = SyncObjRaft(place, _CallbackDispatcher(self))
+        self.configuration = members = ClusterConfiguration(place, raft)
+        self.disks = DiskMonitor(place, raft, members)
+        self.handover = LeadershipTransfer(place, raft, members)
         self.elections = Elections(place, raft, members, self.handover, owed)
-        self.catchup = Catchup(place, raft, members, self)
-        self.restoration = Restoration(place, raft, members, self)
-        self.followers = Followers(
+        self.catchup = SnapshotCatchup(place, raft, members, self)
+        self.restoration = RestoreCoordinator(place, raft, members, self)
+        self.followers = LeaderReplication(
             place, raft, members, disks=self.disks, catchup=self.catchup, restoration=self.restoration
         )
-        self.following = Following(
+        self.following = FollowerReplication(
             place, raft, members, elections=self.elections, restoration=self.restoration, reads=asked, owed=owed
         )
-        self.reads = ReadIndexes(
+        self.reads = ReadIndexProtocol(
             place, raft, members, followers=self.followers, following=self.following, asked=asked, wake=wake
         )
-        self.entries = Entries(
+        self.entries = EntryPipeline(
             place, raft, members,
             disks=self.disks, restoration=self.restoration, followers=self.followers, reads=asked, wake=wake,
         )  # fmt: skip
@@ -89,34 +89,37 @@ class Core:
         is_short = self.configuration.outlook.is_short or self.entries.undecided > self.raft.applied_index
         return is_short and self.raft.is_leader
 
-    def propose(self, command: bytes, settled: Settled) -> int:
-        """Append a command and return its index. Raises ProposalRefused, or ProposalFull if disk space is low."""
+    def propose(self, command: bytes, settled: RestoreCallback) -> int:
+        """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
         return self.entries.append(bytes([wire.KIND_COMMAND]) + command, settled)
 
-    def change_members(self, members: Members, settled: Settled) -> int:
-        """Append a configuration, which takes effect immediately. Raises ChangeRefused or ProposalRefused."""
+    def change_members(self, members: Members, settled: RestoreCallback) -> int:
+        """Append a configuration, which takes effect immediately.
+
+        Raises MembershipChangeRejected or ProposalRejected.
+        """
         self._require_proposable()
         if self.journal.members_index > self.raft.commit_index:
-            raise ProposalRefused("another change of members is not committed yet")
+            raise ProposalRejected("another change of members is not committed yet")
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
-            raise ProposalRefused("the leader must hand over before it is removed")
+            raise ProposalRejected("the leader must hand over before it is removed")
         index = self.entries.append(bytes([wire.KIND_MEMBERS]) + encode_members(members), settled)
         self.configuration.adopt()
         return index
 
-    def append(self, data: bytes, settled: Settled) -> int:
+    def append(self, data: bytes, settled: RestoreCallback) -> int:
         """Append an entry of any kind and return its index. The caller must check `may_propose`."""
         return self.entries.append(data, settled)
 
     def _require_proposable(self) -> None:
         if not self.may_propose:
-            raise ProposalRefused("this node does not lead")
+            raise ProposalRejected("this node does not lead")
         if self.lacks_space:
-            where = "on too many nodes of the cluster" if self.space.room is Room.PLENTY else "on this node"
-            raise ProposalFull(f"no space left {where}")
+            where = "on too many nodes of the cluster" if self.space.room is DiskStatus.PLENTY else "on this node"
+            raise ProposalDiskFull(f"no space left {where}")
 
     def give_up(self, index: int) -> None:
         """Abandon a proposal that timed out.
@@ -134,17 +137,17 @@ class Core:
         """Durably write the first configuration entry to an empty log. All initial members start with this entry."""
         journal = self.journal
         if journal.last_index or self.raft.term:
-            raise ProposalRefused("this node has a log already")
+            raise ProposalRejected("this node has a log already")
         journal.add(bytes([wire.KIND_MEMBERS]) + encode_members(members), 1, 0)
         journal.write(journal.take())
         journal.written()
         if journal.is_full:
             journal.forget_unwritten()
-            raise ProposalFull("no space left to begin a cluster")
+            raise ProposalDiskFull("no space left to begin a cluster")
         self.configuration.adopt()
         self.elections.campaign_if_alone()
 
-    def read(self, answer: Answer) -> None:
+    def read(self, answer: ReadCallback) -> None:
         """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
         Call `ask` soon afterwards, once for all pending reads.
@@ -163,7 +166,7 @@ class Core:
     def transfer(self, target: str | None = None, reason: str = "asked to") -> str:
         """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
 
-        Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRefused.
+        Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
         """
         chosen = self.handover.begin(target, reason)
         self.wake()
@@ -171,15 +174,15 @@ class Core:
 
     # Participation
 
-    def connected(self, peer: str, reads: int = OLDEST) -> None:
+    def connected(self, peer: str, reads: int = OLDEST_FORMAT) -> None:
         """Handle a new connection to a peer that reads format `reads`. Earlier in-flight messages are lost."""
-        self.events.log(Event.CONNECTED, peer=peer)
+        self.events.log(RaftEvent.CONNECTED, peer=peer)
         self.configuration.connect(peer, reads)
         self.wake()
 
     def disconnected(self, peer: str) -> None:
         """Handle a lost connection."""
-        self.events.log(Event.DISCONNECTED, peer=peer)
+        self.events.log(RaftEvent.DISCONNECTED, peer=peer)
         self.configuration.disconnect(peer)
         self.restoration.lost(peer)
         self.catchup.lost(peer)
@@ -188,7 +191,7 @@ class Core:
 
     def unreached(self, peer: str, address: str, reason: str) -> None:
         """Log that a peer has been unreachable for a while."""
-        self.events.log(Event.UNREACHED, peer=peer, address=address, reason=reason)
+        self.events.log(RaftEvent.UNREACHED, peer=peer, address=address, reason=reason)
 
     def withdraw(self) -> None:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
@@ -211,7 +214,7 @@ class Core:
         """Stop permanently: nothing more is sent, committed or applied."""
         if self.failure is None:
             self.failure = error
-            self.events.log(Event.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
+            self.events.log(RaftEvent.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
             self.reads.refuse_all()
             self.restoration.end("the node stops")
             self.wake()
@@ -236,7 +239,7 @@ class Core:
             self.reads.expire(moment)
             self.restoration.pump(moment)
             behind = min(self.raft.commit_index, self.journal.durable_index)
-            if self.raft.applied_index < behind and self.space.may_try(Part.STORE, moment):
+            if self.raft.applied_index < behind and self.space.may_try(DiskConsumer.STORE, moment):
                 self.wake()
 
     def _run_leader_duties(self, moment: float) -> None:
@@ -257,12 +260,12 @@ class Core:
             elif self.space.is_full:
                 self.elections.step_down("no space for its first entry")
 
-    def next_write(self) -> Write | None:
+    def next_write(self) -> JournalWrite | None:
         """Return the next journal write, or None. Call `synced` before requesting another."""
         journal = self.journal
         if not journal.is_dirty or journal.is_writing or self.failure is not None:
             return None
-        return journal.take() if self.space.may_try(Part.JOURNAL, now()) else None
+        return journal.take() if self.space.may_try(DiskConsumer.JOURNAL, now()) else None
 
     def synced(self) -> None:
         """Record and acknowledge a completed journal write, which may be partial if the disk is full."""
@@ -270,7 +273,7 @@ class Core:
             return
         with FailStop(self.fail):
             self.journal.written()
-            self.disks.note(Part.JOURNAL, is_full=self.journal.is_full)
+            self.disks.note(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.following.pay_ack()
             self.catchup.resume()
             self.wake()
@@ -284,8 +287,8 @@ class Core:
         """Reset the log after the state machine has installed a snapshot."""
         self.journal.restart_at(index, term)
         self.raft.applied_index = self.raft.commit_index = index
-        self.disks.note(Part.JOURNAL, is_full=False)
-        self.disks.note(Part.STORE, is_full=False)
+        self.disks.note(DiskConsumer.JOURNAL, is_full=False)
+        self.disks.note(DiskConsumer.STORE, is_full=False)
         self.owed.drop()
         # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
@@ -302,7 +305,9 @@ class Core:
             return
         with FailStop(self.fail):
             if self.configuration.disowned_by and type(message) is not wire.NotMember:
-                self.configuration.note_owned(peer, is_leader=isinstance(message, wire.Append | wire.SnapshotPart))
+                self.configuration.note_owned(
+                    peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotPart)
+                )
             if self.reads.take(peer, message):
                 self.reads.seek(now())
             else:
@@ -311,12 +316,12 @@ class Core:
 
     def _dispatch_message(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
-            case wire.Append():
+            case wire.AppendEntries():
                 self.following.on_append(peer, message)
-            case wire.Ack() if message.term > self.raft.term:
+            case wire.AppendResponse() if message.term > self.raft.term:
                 if peer in self.configuration.members:
                     self.elections.enter(message.term)
-            case wire.Ack():
+            case wire.AppendResponse():
                 self.followers.on_ack(peer, message)
             case wire.VoteRequest():
                 self.elections.on_vote_request(peer, message)
@@ -344,10 +349,10 @@ class Core:
                 assert_never(message)
 
 
-class _Duties:
+class _CallbackDispatcher:
     """Dispatches pysyncobj's callbacks to the responsible components."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: RaftCore) -> None:
         self._core = core
 
     def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:

@@ -10,34 +10,39 @@ from typing import Final
 from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS
-from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.leadership_transfer import Handover
-from strongroom_cluster.raft.replication.log_matching import OwedAck
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
+from strongroom_cluster.raft.replication.log_matching import DeferredAck
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 _NEVER: Final = float("inf")
 
 # Reasons for losing leadership.
-NO_MAJORITY: Final = "no majority answers"
-NEWER_TERM: Final = "another node has a newer term"
-HANDED_OVER: Final = "handed over"
+REASON_NO_QUORUM: Final = "no majority answers"
+REASON_NEWER_TERM: Final = "another node has a newer term"
+REASON_TRANSFERRED: Final = "handed over"
 
 
 class Elections:
     """Decides when this node campaigns and whom it votes for, and records why it gained or lost leadership."""
 
     def __init__(
-        self, place: Place, raft: Library, configuration: Configuration, handover: Handover, owed: OwedAck
+        self,
+        place: RaftContext,
+        raft: SyncObjRaft,
+        configuration: ClusterConfiguration,
+        handover: LeadershipTransfer,
+        owed: DeferredAck,
     ) -> None:
         self._place = place
         self._raft = raft
         self._configuration = configuration
         self._handover = handover
         self._owed = owed
-        self._why_lost = NO_MAJORITY
+        self._why_lost = REASON_NO_QUORUM
         self._leader_heard = self._led_from = self._led_until = now()
         self._is_leader_lost = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
@@ -85,7 +90,7 @@ class Elections:
         """
         self._owed.drop()
         self._cancel_pre_vote()
-        self._why_lost = HANDED_OVER if self._handover.successor is not None else NEWER_TERM
+        self._why_lost = REASON_TRANSFERRED if self._handover.successor is not None else REASON_NEWER_TERM
         try:
             if now() >= self._unsaved_until:
                 self._raft.follow(term)
@@ -145,8 +150,8 @@ class Elections:
         place, term = self._place, self._raft.term
         place.stats.heartbeats_missed += 1
         others = self._configuration.members.voters.keys() - {place.name}
-        place.events.log(Event.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
-        place.events.log(Event.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
+        place.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
+        place.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
         self._raft.restart_timeout()
         self._pre_votes = set()
         request = wire.PreVoteRequest(term + 1, place.journal.last_index, place.journal.last_term)
@@ -201,9 +206,9 @@ class Elections:
         else:
             reason = ""
         if reason:
-            events.log(Event.PRE_VOTE_REFUSED, peer=peer, term=message.term, reason=reason)
+            events.log(RaftEvent.PRE_VOTE_REFUSED, peer=peer, term=message.term, reason=reason)
         else:
-            events.log(Event.PRE_VOTE_GRANTED, peer=peer, term=message.term)
+            events.log(RaftEvent.PRE_VOTE_GRANTED, peer=peer, term=message.term)
             self._yield_to_candidate(peer)
         self._place.network.send(peer, wire.PreVote(message.term, self._raft.term, not reason))
 
@@ -228,7 +233,7 @@ class Elections:
             self._owed.drop()
         self._configuration.forget_unwritten()
         if is_newer:
-            self._why_lost = HANDED_OVER if message.is_transfer else NEWER_TERM
+            self._why_lost = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
         try:
             self._raft.take_vote_request(peer, message.term, message.last_index, message.last_term)
         except JournalFull as error:
@@ -238,7 +243,7 @@ class Elections:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._unsaved_until <= now():
             self._unsaved_until = now() + RETRY_SECONDS
-            self._place.events.log(Event.UNSAVED, term=self._raft.term, reason=str(error))
+            self._place.events.log(RaftEvent.UNSAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes
 
@@ -249,22 +254,22 @@ class Elections:
 
     def give_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
-        self._place.events.log(Event.VOTE, peer=peer, term=term)
+        self._place.events.log(RaftEvent.VOTE, peer=peer, term=term)
         self._place.network.send(peer, wire.Vote(term))
 
     def note_begun(self) -> None:
         """Record that this node has durably voted for itself."""
         self._place.stats.elections_begun += 1
-        self._place.events.log(Event.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
+        self._place.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
 
     def note_won(self) -> None:
         """Record that this node won the election, and log who voted for it."""
         milliseconds = round(self._leaderless_seconds * 1000)
         votes = ",".join(sorted({self._place.name, *self._votes}))
-        self._place.events.log(Event.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
+        self._place.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
         self._place.stats.elections_won += 1
         self._led_from = now()
-        self._why_lost = NO_MAJORITY
+        self._why_lost = REASON_NO_QUORUM
 
     def note_lost(self) -> None:
         """Record that this node lost leadership, and log the reason."""
@@ -272,6 +277,6 @@ class Elections:
         self._led_until = now()
         stats = self._place.stats
         stats.lead_seconds.observe(self._led_until - self._led_from)
-        stats.quorums_lost += self._why_lost is NO_MAJORITY
-        self._place.events.log(Event.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
-        self._why_lost = NO_MAJORITY
+        stats.quorums_lost += self._why_lost is REASON_NO_QUORUM
+        self._place.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
+        self._why_lost = REASON_NO_QUORUM

@@ -6,14 +6,14 @@ from typing import Final, NamedTuple
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.disk.monitor import Disks
-from strongroom_cluster.raft.disk.space import Part
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.disk.monitor import DiskMonitor
+from strongroom_cluster.raft.disk.space import DiskConsumer
 from strongroom_cluster.raft.read_index.queues import FollowerReads
-from strongroom_cluster.raft.replication.leader import Followers
-from strongroom_cluster.raft.restore.coordinator import Restoration, Settled
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.replication.leader import LeaderReplication
+from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_storage.errors import StoreFull
 
 # Entries applied between two network polls, so that heartbeats are still sent during a long catch-up.
@@ -22,10 +22,10 @@ _APPLIED_AT_ONCE: Final = 64
 
 class _Pending(NamedTuple):
     term: int
-    settled: Settled
+    settled: RestoreCallback
 
 
-class Entries:
+class EntryPipeline:
     """Appends proposals, applies committed entries and notifies the proposers.
 
     `pending` holds the unresolved proposals by index. `undecided` is the index of the latest proposal that was
@@ -34,13 +34,13 @@ class Entries:
 
     def __init__(
         self,
-        place: Place,
-        raft: Library,
-        configuration: Configuration,
+        place: RaftContext,
+        raft: SyncObjRaft,
+        configuration: ClusterConfiguration,
         *,
-        disks: Disks,
-        restoration: Restoration,
-        followers: Followers,
+        disks: DiskMonitor,
+        restoration: RestoreCoordinator,
+        followers: LeaderReplication,
         reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
@@ -55,7 +55,7 @@ class Entries:
         self.pending: dict[int, _Pending] = {}
         self.undecided = 0
 
-    def append(self, data: bytes, settled: Settled) -> int:
+    def append(self, data: bytes, settled: RestoreCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
         journal, term = self._place.journal, self._raft.term
         index = journal.last_index + 1
@@ -71,7 +71,7 @@ class Entries:
         """
         raft, journal, space = self._raft, self._place.journal, self._place.space
         end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLIED_AT_ONCE)
-        if end > raft.applied_index and not space.may_try(Part.STORE, now()):
+        if end > raft.applied_index and not space.may_try(DiskConsumer.STORE, now()):
             return
         first = raft.applied_index + 1
         began = time.perf_counter() if end >= first else 0.0
@@ -79,7 +79,7 @@ class Entries:
             try:
                 term = self._apply_entry(index)
             except StoreFull:
-                self._disks.note(Part.STORE, is_full=True)
+                self._disks.note(DiskConsumer.STORE, is_full=True)
                 break  # retried later; no subsequent entry is applied before it
             pending = self.pending.pop(index, None)
             if pending is not None:
@@ -87,7 +87,7 @@ class Entries:
         if raft.applied_index >= first:
             self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - began)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
-            self._disks.note(Part.STORE, is_full=False)
+            self._disks.note(DiskConsumer.STORE, is_full=False)
         self._reads.settle(raft.applied_index)
         journal.trim(raft.applied_index)
         if self.pending and raft.is_settled:

@@ -14,7 +14,7 @@ import structlog
 _log = structlog.get_logger("strongroom.raft")
 
 
-class Event(StrEnum):
+class RaftEvent(StrEnum):
     """The consensus events. Each value is the log message."""
 
     NO_LEADER = "no leader heard"
@@ -50,7 +50,7 @@ class Event(StrEnum):
     STOPPED = "consensus stopped"
 
 
-class Entry(NamedTuple):
+class EventSpec(NamedTuple):
     """An event's description, its minimum interval per peer, and its log level."""
 
     meaning: str
@@ -65,69 +65,79 @@ _FLAPPING_SECONDS: Final = 5.0
 # A machine may be down for days.
 _UNREACHED_SECONDS: Final = 60.0
 
-EVENTS: Final[Mapping[Event, Entry]] = {
-    Event.NO_LEADER: Entry(
+EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
+    RaftEvent.NO_LEADER: EventSpec(
         "This node has had no contact with a leader for the given number of seconds", _LEADERLESS_SECONDS
     ),
-    Event.PRE_VOTE_ASKED: Entry("This node requested pre-votes for the given term", _LEADERLESS_SECONDS),
-    Event.PRE_VOTE_GRANTED: Entry("This node would vote for the peer", _LEADERLESS_SECONDS),
-    Event.PRE_VOTE_REFUSED: Entry("This node would not vote for the peer, for the given reason", _LEADERLESS_SECONDS),
-    Event.ELECTION: Entry("This node is a candidate, after a successful pre-vote or a leadership transfer", 1.0),
-    Event.VOTE: Entry("This node voted for the peer in the given term"),
-    Event.UNSAVED: Entry("The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"),
-    Event.ELECTED: Entry("This node is the leader, the given milliseconds after its last contact with one"),
-    Event.FOLLOWS: Entry("This node follows the given leader in the given term"),
-    Event.HANDS_OVER: Entry("This node is transferring leadership to the peer, for the given reason"),
-    Event.NOT_HANDED_OVER: Entry("The leadership transfer failed or timed out", 0.0, "warning"),
-    Event.STEPPED_DOWN: Entry("This node is no longer the leader, for the given reason"),
-    Event.CONNECTED: Entry("This node can send messages to the peer", _FLAPPING_SECONDS),
-    Event.DISCONNECTED: Entry("This node can no longer send messages to the peer", _FLAPPING_SECONDS),
-    Event.UNREACHED: Entry("The peer has been unreachable for five seconds", _UNREACHED_SECONDS, "warning"),
-    Event.CONFLICT: Entry("The leader's entries replaced uncommitted local entries"),
-    Event.MEMBERS: Entry("The cluster now has the given voters and learners"),
-    Event.SNAPSHOT_BEGUN: Entry("The peer needs a snapshot, because the log no longer has its missing entries"),
-    Event.SNAPSHOT_SENDING: Entry("Progress of an outgoing snapshot, every five seconds"),
-    Event.SNAPSHOT_SENT: Entry("The peer has received the snapshot"),
-    Event.SNAPSHOT_RECEIVING: Entry("Progress of an incoming snapshot"),
-    Event.SNAPSHOT_INSTALLED: Entry("The store now matches the leader's at the given index"),
-    Event.SNAPSHOT_UNUSABLE: Entry("The snapshot was corrupt or did not fit, and will be resent", 0.0, "warning"),
-    Event.DISK_SLOW: Entry("A sync took the given number of seconds", 10.0, "warning"),
-    Event.DISK_LOW: Entry("Less than the reserve is free, so this node rejects new writes", 0.0, "warning"),
-    Event.DISK_FULL: Entry("The journal or the store cannot grow, so this node waits for space", 0.0, "warning"),
-    Event.DISK_SPACE: Entry("This node can write again"),
-    Event.PEER_ROOM: Entry("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
-    Event.EXCLUDED: Entry("This node was removed while it was down", 0.0, "warning"),
-    Event.INCLUDED: Entry("This node is a member again"),
-    Event.STOPPED: Entry("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
+    RaftEvent.PRE_VOTE_ASKED: EventSpec("This node requested pre-votes for the given term", _LEADERLESS_SECONDS),
+    RaftEvent.PRE_VOTE_GRANTED: EventSpec("This node would vote for the peer", _LEADERLESS_SECONDS),
+    RaftEvent.PRE_VOTE_REFUSED: EventSpec(
+        "This node would not vote for the peer, for the given reason", _LEADERLESS_SECONDS
+    ),
+    RaftEvent.ELECTION: EventSpec(
+        "This node is a candidate, after a successful pre-vote or a leadership transfer", 1.0
+    ),
+    RaftEvent.VOTE: EventSpec("This node voted for the peer in the given term"),
+    RaftEvent.UNSAVED: EventSpec(
+        "The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"
+    ),
+    RaftEvent.ELECTED: EventSpec("This node is the leader, the given milliseconds after its last contact with one"),
+    RaftEvent.FOLLOWS: EventSpec("This node follows the given leader in the given term"),
+    RaftEvent.HANDS_OVER: EventSpec("This node is transferring leadership to the peer, for the given reason"),
+    RaftEvent.NOT_HANDED_OVER: EventSpec("The leadership transfer failed or timed out", 0.0, "warning"),
+    RaftEvent.STEPPED_DOWN: EventSpec("This node is no longer the leader, for the given reason"),
+    RaftEvent.CONNECTED: EventSpec("This node can send messages to the peer", _FLAPPING_SECONDS),
+    RaftEvent.DISCONNECTED: EventSpec("This node can no longer send messages to the peer", _FLAPPING_SECONDS),
+    RaftEvent.UNREACHED: EventSpec("The peer has been unreachable for five seconds", _UNREACHED_SECONDS, "warning"),
+    RaftEvent.CONFLICT: EventSpec("The leader's entries replaced uncommitted local entries"),
+    RaftEvent.MEMBERS: EventSpec("The cluster now has the given voters and learners"),
+    RaftEvent.SNAPSHOT_BEGUN: EventSpec("The peer needs a snapshot, because the log no longer has its missing entries"),
+    RaftEvent.SNAPSHOT_SENDING: EventSpec("Progress of an outgoing snapshot, every five seconds"),
+    RaftEvent.SNAPSHOT_SENT: EventSpec("The peer has received the snapshot"),
+    RaftEvent.SNAPSHOT_RECEIVING: EventSpec("Progress of an incoming snapshot"),
+    RaftEvent.SNAPSHOT_INSTALLED: EventSpec("The store now matches the leader's at the given index"),
+    RaftEvent.SNAPSHOT_UNUSABLE: EventSpec(
+        "The snapshot was corrupt or did not fit, and will be resent", 0.0, "warning"
+    ),
+    RaftEvent.DISK_SLOW: EventSpec("A sync took the given number of seconds", 10.0, "warning"),
+    RaftEvent.DISK_LOW: EventSpec("Less than the reserve is free, so this node rejects new writes", 0.0, "warning"),
+    RaftEvent.DISK_FULL: EventSpec(
+        "The journal or the store cannot grow, so this node waits for space", 0.0, "warning"
+    ),
+    RaftEvent.DISK_SPACE: EventSpec("This node can write again"),
+    RaftEvent.PEER_ROOM: EventSpec("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
+    RaftEvent.EXCLUDED: EventSpec("This node was removed while it was down", 0.0, "warning"),
+    RaftEvent.INCLUDED: EventSpec("This node is a member again"),
+    RaftEvent.STOPPED: EventSpec("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
 }
 
 # A new leader resets the rate limit of these events, ready for the next failover.
 _OF_A_FAILOVER: Final = frozenset({
-    Event.NO_LEADER, Event.PRE_VOTE_ASKED, Event.PRE_VOTE_GRANTED, Event.PRE_VOTE_REFUSED, Event.ELECTION,
-})  # fmt: skip
+    RaftEvent.NO_LEADER, RaftEvent.PRE_VOTE_ASKED, RaftEvent.PRE_VOTE_GRANTED, RaftEvent.PRE_VOTE_REFUSED,
+    RaftEvent.ELECTION })  # fmt: skip
 
 
-class RaftEvents:
+class RaftEventLogger:
     """The event logger of one node. `now` returns monotonic seconds."""
 
     def __init__(self, node: str, now: Callable[[], float]) -> None:
         self._node = node
         self._now = now
-        self._last: dict[tuple[Event, str], float] = {}
-        self._left_out: dict[tuple[Event, str], int] = {}
+        self._last: dict[tuple[RaftEvent, str], float] = {}
+        self._left_out: dict[tuple[RaftEvent, str], int] = {}
 
-    def log(self, event: Event, **fields: Any) -> None:
+    def log(self, event: RaftEvent, **fields: Any) -> None:
         """Log an event, unless it was recently logged for the same peer."""
         entry = EVENTS[event]
         if entry.seconds and not self._is_due(event, str(fields.get("peer", "")), entry.seconds, fields):
             return
-        if event in {Event.ELECTED, Event.FOLLOWS}:
+        if event in {RaftEvent.ELECTED, RaftEvent.FOLLOWS}:
             for key in [key for key in self._last if key[0] in _OF_A_FAILOVER]:
                 del self._last[key]
                 self._left_out.pop(key, None)
         getattr(_log, entry.level)(event.value, node=self._node, **fields)
 
-    def _is_due(self, event: Event, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
+    def _is_due(self, event: RaftEvent, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
         key, moment = (event, peer), self._now()
         last = self._last.get(key)
         if last is not None and moment - last < seconds:

@@ -1,19 +1,19 @@
 """Leadership transfer to another voter, which then does not have to wait for an election timeout."""
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.disk.space import Room
-from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.disk.space import DiskStatus
+from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
-class Handover:
+class LeadershipTransfer:
     """The leadership transfer in progress, if any. `successor` is its target."""
 
-    def __init__(self, place: Place, raft: Library, configuration: Configuration) -> None:
+    def __init__(self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
         self._place = place
         self._raft = raft
         self._configuration = configuration
@@ -21,19 +21,19 @@ class Handover:
         self._began = 0.0
 
     def begin(self, target: str | None, reason: str) -> str:
-        """Choose and return the target, by default the most up-to-date voter. Raises ProposalRefused."""
+        """Choose and return the target, by default the most up-to-date voter. Raises ProposalRejected."""
         if not self._raft.is_settled:
-            raise ProposalRefused("this node does not lead")
+            raise ProposalRejected("this node does not lead")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # A leader that is short of disk space needs a successor with plenty.
-        worst = Room.LOW if self._place.space.room is Room.PLENTY else Room.PLENTY
+        worst = DiskStatus.LOW if self._place.space.room is DiskStatus.PLENTY else DiskStatus.PLENTY
         able = sorted(name for name, peer in voters.items() if name in connected and peer.room <= worst)
         candidates = [name for name in able if target in {None, name}]
         if not candidates:
-            raise ProposalRefused("no voter is connected that could take over and has space")
+            raise ProposalRejected("no voter is connected that could take over and has space")
         chosen = max(candidates, key=lambda name: voters[name].acked)
-        self._place.events.log(Event.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
+        self._place.events.log(RaftEvent.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
         self.successor = chosen
         self._began = now()
         return chosen
@@ -50,7 +50,7 @@ class Handover:
         deadline = self._began + self._place.timings.transfer_seconds_max
         if progress is None or progress.is_full or moment >= deadline:
             self.successor = None
-            self._place.events.log(Event.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
+            self._place.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
         elif progress.acked == self._place.journal.last_index:
             self._place.network.send(successor, wire.TimeoutNow(self._raft.term))
 

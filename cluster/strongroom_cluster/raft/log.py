@@ -7,19 +7,19 @@ from collections.abc import Callable
 import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided, ProposalUnknown
-from strongroom_cluster.port import Leadership
+from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS
 from strongroom_cluster.raft.disk.writer import JournalWriter
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.messages import Message
-from strongroom_cluster.raft.notifications import Watchers
-from strongroom_cluster.raft.proposals import Flight, settle
-from strongroom_cluster.raft.read_index.batcher import ReadQuestions
-from strongroom_cluster.traces import SIGNING
+from strongroom_cluster.raft.notifications import LogNotifier
+from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
+from strongroom_cluster.raft.read_index.batcher import ReadIndexBatcher
+from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
 
 _log = structlog.get_logger("strongroom.raft")
 
@@ -35,7 +35,7 @@ class RaftLog:
 
     def __init__(
         self,
-        place: Place,
+        place: RaftContext,
         *,
         on_failure: Callable[[BaseException], None],
         free_bytes: Callable[[], int] = lambda: sys.maxsize,
@@ -51,10 +51,10 @@ class RaftLog:
         self._loop: asyncio.AbstractEventLoop
         self._ticking: asyncio.TimerHandle | None = None
         self.stats = place.stats
-        self.core = Core(place, self._wake)
-        self._flight = Flight(place, self.core)
-        self._questions = ReadQuestions(place, self.core)
-        self._watchers = Watchers()
+        self.core = RaftCore(place, self._wake)
+        self._flight = InFlightProposals(place, self.core)
+        self._questions = ReadIndexBatcher(place, self.core)
+        self._watchers = LogNotifier()
         self._writer = JournalWriter(place, self.core)
 
     # The `OrderedLog` interface
@@ -72,7 +72,7 @@ class RaftLog:
     @property
     def followed(self) -> int:
         """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
-        return self.core.raft.term if self.core.raft.leader and self.members.format >= SIGNING else 0
+        return self.core.raft.term if self.core.raft.leader and self.members.format >= FIRST_TAGGING_FORMAT else 0
 
     @property
     def is_full(self) -> bool:
@@ -85,7 +85,7 @@ class RaftLog:
         return self.core.space.is_full and not self.core.raft.is_leader
 
     @property
-    def state(self) -> Leadership:
+    def state(self) -> LeadershipState:
         """Return this node's leadership state."""
         return self._watchers.state
 
@@ -151,7 +151,7 @@ class RaftLog:
             self.core.rejoin()
             self._tick()
 
-    def watch(self, listener: Callable[[Leadership], None]) -> None:
+    def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` with the state now and whenever it changes."""
         self._watchers.on_state.append(listener)
         listener(self.state)
@@ -173,18 +173,18 @@ class RaftLog:
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._flight.is_full or not self._is_running:
             self.stats.refused += 1
-            acknowledged.set_exception(ProposalRefused("too many proposals are in flight, or the log is closed"))
+            acknowledged.set_exception(ProposalRejected("too many proposals are in flight, or the log is closed"))
             return acknowledged
         began = now()
 
         def settled(index: int | None) -> None:
             if index is not None:
                 self.stats.commit_seconds.observe(now() - began)
-            settle(acknowledged, index)
+            resolve_proposal(acknowledged, index)
 
         try:
             index = self.core.propose(command, settled)
-        except ProposalRefused as error:
+        except ProposalRejected as error:
             self.stats.refused += 1
             acknowledged.set_exception(error)
             return acknowledged
@@ -194,15 +194,15 @@ class RaftLog:
     async def read_index(self) -> int:
         """Return a locally applied index that covers every write acknowledged before the call.
 
-        Raises ProposalRefused if no read index is available. All calls in one event loop iteration share one request.
+        Raises ProposalRejected if no read index is available. All calls in one event loop iteration share one request.
         """
         if not self._is_running:
-            raise ProposalRefused("the log is not running")
+            raise ProposalRejected("the log is not running")
         if self.core.is_sole_leader:
             return self.core.raft.applied_index
         index = await self._questions.ask()
         if index is None:
-            raise ProposalRefused("this node cannot know what is acknowledged: it is cut off or no member")
+            raise ProposalRejected("this node cannot know what is acknowledged: it is cut off or no member")
         return index
 
     def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
@@ -237,9 +237,9 @@ class RaftLog:
         if self._ticking is not None:
             self._ticking.cancel()
         await self._writer.finish()
-        self._flight.lose(ProposalUndecided, "the node stops")
+        self._flight.lose(ProposalTimedOut, "the node stops")
         self.core.withdraw()
-        self._watchers.change(Leadership.FAILED if self.core.failure is not None else Leadership.STANDBY)
+        self._watchers.change(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
     async def close(self) -> None:
         """Stop and release all resources. Idempotent."""
@@ -251,18 +251,20 @@ class RaftLog:
     async def change_members(self, change: Callable[[Members], Members]) -> int:
         """Apply `change` to the configuration and return the entry's index once it is committed.
 
-        Raises ChangeRefused, ProposalRefused, or ProposalUnknown after `commit_seconds_max`.
+        Raises MembershipChangeRejected, ProposalRejected, or ProposalOutcomeUnknown after `commit_seconds_max`.
         """
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        index = self.core.change_members(change(self.core.configuration.members), lambda at: settle(acknowledged, at))
+        index = self.core.change_members(
+            change(self.core.configuration.members), lambda at: resolve_proposal(acknowledged, at)
+        )
         self._flight.add(index, acknowledged)
         return await acknowledged
 
     async def restore(self, stage: bytes) -> int:
         """Replace the state on every node with a staged state, and return the index of the restore entry.
 
-        The cluster operates normally until a majority has staged the state. Raises ProposalRefused if nothing changed,
-        or ProposalUnknown if no majority acknowledged the entry in time.
+        The cluster operates normally until a majority has staged the state. Raises ProposalRejected if nothing changed,
+        or ProposalOutcomeUnknown if no majority acknowledged the entry in time.
         """
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -271,9 +273,9 @@ class RaftLog:
 
         def failed(reason: str) -> None:
             if not acknowledged.done():
-                acknowledged.set_exception(ProposalRefused(reason))
+                acknowledged.set_exception(ProposalRejected(reason))
 
-        self.core.restoration.begin(stage, lambda at: settle(acknowledged, at), appended, failed)
+        self.core.restoration.begin(stage, lambda at: resolve_proposal(acknowledged, at), appended, failed)
         return await acknowledged
 
     def is_caught_up(self, node: str, lag_entries_max: int = 0) -> bool:
@@ -289,7 +291,7 @@ class RaftLog:
         """Transfer leadership to a voter and return whether this node is no longer leader."""
         try:
             self.core.transfer(target)
-        except ProposalRefused:
+        except ProposalRejected:
             return not self.core.raft.is_leader
         self._publish_state()
         deadline = now() + self._timings.transfer_seconds_max
@@ -358,12 +360,12 @@ class RaftLog:
     def _publish_state(self) -> None:
         watchers, failure = self._watchers, self.core.failure
         if failure is not None:
-            if watchers.state is not Leadership.FAILED:
-                watchers.change(Leadership.FAILED)
-                self._flight.lose(ProposalUnknown, "the log failed")
+            if watchers.state is not LeadershipState.FAILED:
+                watchers.change(LeadershipState.FAILED)
+                self._flight.lose(ProposalOutcomeUnknown, "the log failed")
                 self._on_failure(failure)
             return
         self._flight.forget_settled()
-        watchers.change(Leadership.ACTIVE if self.is_active else Leadership.STANDBY)
+        watchers.change(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
         watchers.note_full(is_full=self.core.lacks_space)
         watchers.note_leader(self.core.raft.leader)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST, OLDEST
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_storage import codec
 from strongroom_storage.errors import CodecInvalid
 
@@ -28,7 +28,7 @@ class MembersInvalid(ClusterError):
     """A configuration cannot be decoded or is invalid."""
 
 
-class ChangeRefused(ClusterError):
+class MembershipChangeRejected(ClusterError):
     """A membership change is not currently allowed. The message gives the reason."""
 
 
@@ -44,7 +44,7 @@ class Members:
     voters: Mapping[str, str] = field(default_factory=dict)
     learners: Mapping[str, str] = field(default_factory=dict)
     generation: int = 0
-    format: int = OLDEST
+    format: int = OLDEST_FORMAT
 
     def __post_init__(self) -> None:
         """Raise MembersInvalid for duplicate or invalid node IDs, or too many members."""
@@ -70,58 +70,58 @@ class Members:
         return replace(self, learners={**self.learners, node: address})
 
     def with_voter(self, node: str) -> "Members":
-        """Return the configuration with a learner promoted to voter. Raises ChangeRefused."""
+        """Return the configuration with a learner promoted to voter. Raises MembershipChangeRejected."""
         if node not in self.learners:
-            raise ChangeRefused(f"{node} is not a learner")
+            raise MembershipChangeRejected(f"{node} is not a learner")
         learners = dict(self.learners)
         address = learners.pop(node)
         return replace(self, voters={**self.voters, node: address}, learners=learners)
 
     def demoted(self, node: str) -> "Members":
-        """Return the configuration with a voter demoted to learner. Raises ChangeRefused."""
+        """Return the configuration with a voter demoted to learner. Raises MembershipChangeRejected."""
         if node not in self.voters:
-            raise ChangeRefused(f"{node} is not a voter")
+            raise MembershipChangeRejected(f"{node} is not a voter")
         address = self.voters[node]
         return self.without(node).with_learner(node, address)
 
     def without(self, node: str) -> "Members":
-        """Return the configuration with a member removed. Raises ChangeRefused."""
+        """Return the configuration with a member removed. Raises MembershipChangeRejected."""
         if node not in self:
-            raise ChangeRefused(f"{node} is not a member")
+            raise MembershipChangeRejected(f"{node} is not a member")
         voters = {name: address for name, address in self.voters.items() if name != node}
         if not voters:
-            raise ChangeRefused("the last voter cannot be removed")
+            raise MembershipChangeRejected("the last voter cannot be removed")
         learners = {name: address for name, address in self.learners.items() if name != node}
         return replace(self, voters=voters, learners=learners)
 
 
 def require_single_change(old: Members, new: Members) -> None:
-    """Raise ChangeRefused unless every majority of the old voters overlaps every majority of the new ones.
+    """Raise MembershipChangeRejected unless every majority of the old voters overlaps every majority of the new ones.
 
     This holds if at most one voter is added or removed (Raft dissertation §4.1).
     """
     if len(set(old.voters) ^ set(new.voters)) > 1:
-        raise ChangeRefused("only one voter may come or go at a time")
+        raise MembershipChangeRejected("only one voter may come or go at a time")
     if not new.voters:
-        raise ChangeRefused("a cluster needs a voter")
+        raise MembershipChangeRejected("a cluster needs a voter")
     if new.generation < old.generation or new.format < old.format:
-        raise ChangeRefused("the members were replaced by an operator meanwhile")
+        raise MembershipChangeRejected("the members were replaced by an operator meanwhile")
 
 
-def common_format(members: Members, name: str, connected: Mapping[str, int]) -> int:
-    """Return the latest format that all members are known to read. The local node, `name`, reads `NEWEST`.
+def find_common_format(members: Members, name: str, connected: Mapping[str, int]) -> int:
+    """Return the latest format that all members are known to read. The local node, `name`, reads `LATEST_FORMAT`.
 
     `connected` maps peers to the format that they read. A disconnected member may return with an older version, so it
     is assumed to read only the current format.
     """
     others = members.addresses.keys() - {name}
-    return max(members.format, min((connected.get(other, OLDEST) for other in others), default=NEWEST))
+    return max(members.format, min((connected.get(other, OLDEST_FORMAT) for other in others), default=LATEST_FORMAT))
 
 
 def encode_members(members: Members) -> bytes:
     """Encode a configuration for the log. Equal configurations produce equal bytes."""
     nodes = [_to_sorted_pairs(members.voters), _to_sorted_pairs(members.learners)]
-    if members.format > OLDEST:
+    if members.format > OLDEST_FORMAT:
         return codec.pack([_FORMAT_RAISED, *nodes, members.generation, members.format])
     if members.generation:
         return codec.pack([_FORMAT_RESCUED, *nodes, members.generation])
@@ -146,8 +146,10 @@ def decode_members(data: bytes) -> Members:
         case [version, list(voters), list(learners), int(generation), int(known)] if (
             version == _FORMAT_RAISED and _are_pairs(voters) and _are_pairs(learners) and generation >= 0 < known
         ):
-            if known > NEWEST:
-                raise MembersInvalid(f"the cluster writes format {known}; this program reads {NEWEST} and is too old")
+            if known > LATEST_FORMAT:
+                raise MembersInvalid(
+                    f"the cluster writes format {known}; this program reads {LATEST_FORMAT} and is too old"
+                )
             return Members(dict(voters), dict(learners), generation, known)
         case _:
             raise MembersInvalid("a configuration has a wrong shape or version")

@@ -19,10 +19,10 @@ ENTRIES_MAX: Final = 4096
 # The first byte of a log entry is its kind. A new kind may be proposed only once `Members.format` shows that all
 # members support it.
 KIND_COMMAND: Final = 0
-KIND_NOTHING: Final = 1  # the no-op entry that a new leader starts its term with
+KIND_NOOP: Final = 1  # the no-op entry that a new leader starts its term with
 KIND_MEMBERS: Final = 2
 KIND_RESTORE: Final = 3  # replaces the store with the staged state whose ID follows
-_KINDS: Final = frozenset({KIND_COMMAND, KIND_NOTHING, KIND_MEMBERS, KIND_RESTORE})
+_KINDS: Final = frozenset({KIND_COMMAND, KIND_NOOP, KIND_MEMBERS, KIND_RESTORE})
 
 STAGE_ID_BYTES: Final = 16
 
@@ -31,7 +31,7 @@ class MessageInvalid(ClusterError):
     """A peer sent an invalid message. The error describes the problem and never includes the content."""
 
 
-class MessageNewer(MessageInvalid):
+class MessageTypeUnknown(MessageInvalid):
     """A message has a type from a newer version. It is treated as lost."""
 
 
@@ -42,11 +42,11 @@ StageId = Annotated[bytes, msgspec.Meta(min_length=STAGE_ID_BYTES, max_length=ST
 LogEntry = tuple[Annotated[bytes, msgspec.Meta(min_length=1)], Number, Number]
 
 
-class _Shape(formats.Shape, frozen=True, gc=False):
+class _RaftMessage(formats.WireMessage, frozen=True, gc=False):
     """The base class of all messages."""
 
 
-class Append(_Shape, frozen=True, tag=0):
+class AppendEntries(_RaftMessage, frozen=True, tag=0):
     """AppendEntries: entries that follow one that both logs should contain. The response echoes `round`."""
 
     term: Number
@@ -57,7 +57,7 @@ class Append(_Shape, frozen=True, tag=0):
     round: Number
 
 
-class Ack(_Shape, frozen=True, tag=1):
+class AppendResponse(_RaftMessage, frozen=True, tag=1):
     """The AppendEntries response. On success, all entries below `next_index` match and are durable.
 
     On failure, `next_index` is the index to resend from.
@@ -67,10 +67,10 @@ class Ack(_Shape, frozen=True, tag=1):
     next_index: Number
     is_success: bool
     round: Number
-    room: Number = 0  # disk status, see `space.Room`
+    room: Number = 0  # disk status, see `space.DiskStatus`
 
 
-class VoteRequest(_Shape, frozen=True, tag=2):
+class VoteRequest(_RaftMessage, frozen=True, tag=2):
     """RequestVote. `is_transfer` means that the leader ordered the election, so leader stickiness does not apply."""
 
     term: Number
@@ -79,13 +79,13 @@ class VoteRequest(_Shape, frozen=True, tag=2):
     is_transfer: bool
 
 
-class Vote(_Shape, frozen=True, tag=3):
+class Vote(_RaftMessage, frozen=True, tag=3):
     """A granted vote. A denied vote gets no response."""
 
     term: Number
 
 
-class PreVoteRequest(_Shape, frozen=True, tag=4):
+class PreVoteRequest(_RaftMessage, frozen=True, tag=4):
     """A pre-vote request: would the receiver grant its vote in `term`? Changes neither its term nor its vote."""
 
     term: Number
@@ -93,7 +93,7 @@ class PreVoteRequest(_Shape, frozen=True, tag=4):
     last_term: Number
 
 
-class PreVote(_Shape, frozen=True, tag=5):
+class PreVote(_RaftMessage, frozen=True, tag=5):
     """A pre-vote response. It includes the responder's term, without which a stale candidate could never win."""
 
     term: Number
@@ -101,13 +101,13 @@ class PreVote(_Shape, frozen=True, tag=5):
     is_granted: bool
 
 
-class TimeoutNow(_Shape, frozen=True, tag=6):
+class TimeoutNow(_RaftMessage, frozen=True, tag=6):
     """The leader's request that the receiver start an election immediately."""
 
     term: Number
 
 
-class SnapshotPart(_Shape, frozen=True, tag=7):
+class SnapshotPart(_RaftMessage, frozen=True, tag=7):
     """InstallSnapshot: a chunk of the state at (`state_index`, `state_term`), for a follower behind the log's start."""
 
     term: Number
@@ -119,17 +119,17 @@ class SnapshotPart(_Shape, frozen=True, tag=7):
     round: Number
 
 
-class SnapshotAck(_Shape, frozen=True, tag=8):
+class SnapshotAck(_RaftMessage, frozen=True, tag=8):
     """The InstallSnapshot response: the next expected offset of the snapshot at `state_index`."""
 
     term: Number
     state_index: Number
     offset: Number
     round: Number
-    room: Number = 0  # disk status, see `space.Room`
+    room: Number = 0  # disk status, see `space.DiskStatus`
 
 
-class StagePart(_Shape, frozen=True, tag=12):
+class StagePart(_RaftMessage, frozen=True, tag=12):
     """A chunk of a state to restore. The receiver stages it next to the store until a restore entry is applied."""
 
     term: Number
@@ -140,7 +140,7 @@ class StagePart(_Shape, frozen=True, tag=12):
     round: Number
 
 
-class StageAck(_Shape, frozen=True, tag=13):
+class StageAck(_RaftMessage, frozen=True, tag=13):
     """The response to `StagePart`: the next expected offset, or that the state is durable, or cannot be stored."""
 
     term: Number
@@ -151,21 +151,21 @@ class StageAck(_Shape, frozen=True, tag=13):
     round: Number
 
 
-class StageEnd(_Shape, frozen=True, tag=14):
+class StageEnd(_RaftMessage, frozen=True, tag=14):
     """Notice that a restore was canceled. The staged state may be deleted unless a log entry refers to it."""
 
     term: Number
     stage: StageId
 
 
-class ReadRequest(_Shape, frozen=True, tag=9):
+class ReadRequest(_RaftMessage, frozen=True, tag=9):
     """A follower's request for a read index. It also confirms that the sender still follows the leader of `term`."""
 
     term: Number
     number: Number
 
 
-class ReadReply(_Shape, frozen=True, tag=10):
+class ReadReply(_RaftMessage, frozen=True, tag=10):
     """The read index, or 0 if the leader cannot provide one. All entries up to it are committed."""
 
     term: Number
@@ -173,13 +173,13 @@ class ReadReply(_Shape, frozen=True, tag=10):
     read_index: Number
 
 
-class NotMember(_Shape, frozen=True, tag=11):
+class NotMember(_RaftMessage, frozen=True, tag=11):
     """Notice that the receiver is not in the sender's configuration. It is the last message on a connection."""
 
 
 Message = (
-    Append
-    | Ack
+    AppendEntries
+    | AppendResponse
     | VoteRequest
     | Vote
     | PreVoteRequest
@@ -198,10 +198,10 @@ Message = (
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))
 
 # The number of fields in each message of the first release. Never add to this table.
-_OLDEST: Final[Mapping[type[formats.Shape], int]] = {
-    Append: 6, Ack: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1, SnapshotPart: 7,
-    SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6, StageEnd: 2,
-}  # fmt: skip
+_OLDEST: Final[Mapping[type[formats.WireMessage], int]] = {
+    AppendEntries: 6, AppendResponse: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1,
+    SnapshotPart: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6, StageEnd: 2,
+    }  # fmt: skip
 
 _decode = msgspec.msgpack.Decoder(Message).decode
 
@@ -209,27 +209,27 @@ encode = msgspec.msgpack.Encoder().encode
 """Encode a message as a frame body."""
 
 
-def encode_oldest(message: Message) -> bytes | None:
+def encode_for_first_release(message: Message) -> bytes | None:
     """Encode a message for a node of the first release. Return None if that release lacks the message type."""
-    return formats.encode_oldest(message, _OLDEST)
+    return formats.encode_for_oldest_format(message, _OLDEST)
 
 
 def decode(body: bytes) -> Message:
-    """Decode a frame body. Raises MessageInvalid, or MessageNewer for a message type from a newer version."""
+    """Decode a frame body. Raises MessageInvalid, or MessageTypeUnknown for a message type from a newer version."""
     if len(body) > FRAME_BYTES_MAX:
         raise MessageInvalid("a frame is too large")
     try:
         message: Message = _decode(body)
     except msgspec.MsgspecError as error:
-        if formats.is_newer(body, _CODES):
-            raise MessageNewer("a message is of an unknown kind") from error
+        if formats.is_from_newer_version(body, _CODES):
+            raise MessageTypeUnknown("a message is of an unknown kind") from error
         raise MessageInvalid("a frame is not readable") from error
-    if type(message) is Append:
+    if type(message) is AppendEntries:
         _require_sequence(message)
     return message
 
 
-def _require_sequence(message: Append) -> None:
+def _require_sequence(message: AppendEntries) -> None:
     """Raise MessageInvalid unless the entries are consecutive, of known kinds, and have non-decreasing terms."""
     index, term = message.previous_index, message.previous_term
     for data, at, entry_term in message.entries:

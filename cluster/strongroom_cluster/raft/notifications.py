@@ -3,27 +3,27 @@
 import asyncio
 from collections.abc import Callable
 
-from strongroom_cluster.port import Leadership
+from strongroom_cluster.port import LeadershipState
 
 
-class Watchers:
+class LogNotifier:
     """Calls listeners and wakes waiters. `state` is this node's leadership state."""
 
     def __init__(self) -> None:
-        self.state = Leadership.STANDBY
+        self.state = LeadershipState.STANDBY
         self.is_full = False
-        self.on_state: list[Callable[[Leadership], None]] = []
+        self.on_state: list[Callable[[LeadershipState], None]] = []
         self.on_leader: list[Callable[[str | None], None]] = []
         self.on_applied: list[Callable[[int], None]] = []
         self.on_full: list[Callable[[], None]] = []
         self._applied_index = 0
-        self._seen: tuple[Leadership, str | None] = (Leadership.STANDBY, None)
+        self._seen: tuple[LeadershipState, str | None] = (LeadershipState.STANDBY, None)
         self._changes: list[asyncio.Future[None]] = []
         self._indexes: list[tuple[int, asyncio.Future[None]]] = []
 
-    def change(self, state: Leadership) -> None:
+    def change(self, state: LeadershipState) -> None:
         """Set the state and notify the listeners. The failed state is final."""
-        if state is not self.state and self.state is not Leadership.FAILED:
+        if state is not self.state and self.state is not LeadershipState.FAILED:
             self.state = state
             for listener in self.on_state:
                 listener(state)

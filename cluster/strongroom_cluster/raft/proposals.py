@@ -4,14 +4,14 @@ import asyncio
 from collections import deque
 from typing import Final, NamedTuple
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided, ProposalUnknown
+from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.core import Core
-from strongroom_cluster.raft.timeouts import FULL_SECONDS
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.core import RaftCore
+from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS
 
 # Group commit keeps one proposal in flight. Exceeding this limit means that a caller does not wait for results.
-FLIGHT_MAX: Final = 256
+IN_FLIGHT_MAX: Final = 256
 
 
 class _Proposal(NamedTuple):
@@ -20,10 +20,10 @@ class _Proposal(NamedTuple):
     acknowledged: asyncio.Future[int]
 
 
-class Flight:
+class InFlightProposals:
     """The unresolved proposals, oldest first."""
 
-    def __init__(self, place: Place, core: Core) -> None:
+    def __init__(self, place: RaftContext, core: RaftCore) -> None:
         self._place = place
         self._core = core
         self._proposals: deque[_Proposal] = deque()
@@ -31,7 +31,7 @@ class Flight:
     @property
     def is_full(self) -> bool:
         """Return whether the limit of in-flight proposals is reached."""
-        return len(self._proposals) >= FLIGHT_MAX
+        return len(self._proposals) >= IN_FLIGHT_MAX
 
     def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
@@ -45,7 +45,7 @@ class Flight:
     def expire(self, moment: float, *, is_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         if is_full:
-            moment += self._place.timings.commit_seconds_max - FULL_SECONDS
+            moment += self._place.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
         flight = self._proposals
         while flight and (flight[0].acknowledged.done() or flight[0].deadline <= moment):
             proposal = flight.popleft()
@@ -53,9 +53,9 @@ class Flight:
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._place.stats.undecided += 1
                 self._core.give_up(proposal.at)
-                proposal.acknowledged.set_exception(ProposalUndecided("no majority answered in time"))
+                proposal.acknowledged.set_exception(ProposalTimedOut("no majority answered in time"))
 
-    def lose(self, error: type[ProposalUnknown], reason: str) -> None:
+    def lose(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""
         flight, self._proposals = self._proposals, deque()
         for proposal in flight:
@@ -64,11 +64,11 @@ class Flight:
                 proposal.acknowledged.set_exception(error(reason))
 
 
-def settle(acknowledged: asyncio.Future[int], index: int | None) -> None:
+def resolve_proposal(acknowledged: asyncio.Future[int], index: int | None) -> None:
     """Resolve a proposal with its index, or reject it if `index` is None because it was overwritten."""
     if acknowledged.done():
         return
     if index is None:
-        acknowledged.set_exception(ProposalRefused("another leader's entry took the place of this one"))
+        acknowledged.set_exception(ProposalRejected("another leader's entry took the place of this one"))
     else:
         acknowledged.set_result(index)

@@ -11,7 +11,7 @@ LOGGED_MAX: Final = 10
 WINDOW_SECONDS: Final = 10.0
 
 
-class Refusals:
+class RejectionLog:
     """Counts rejections and logs at most ten in ten seconds, as `event`."""
 
     def __init__(self, event: str = "connection refused") -> None:

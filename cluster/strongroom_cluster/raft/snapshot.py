@@ -27,7 +27,7 @@ class SnapshotInvalid(ClusterError):
     """A snapshot is corrupt, truncated, or has an unsupported version."""
 
 
-class Moment(Protocol):
+class ReadView(Protocol):
     """A read-only, point-in-time view of a store, ordered by key."""
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
@@ -39,7 +39,7 @@ class Moment(Protocol):
         ...
 
 
-def stream(items: Iterator[tuple[bytes, bytes]], index: int, term: int) -> Iterator[bytes]:
+def stream_snapshot(items: Iterator[tuple[bytes, bytes]], index: int, term: int) -> Iterator[bytes]:
     """Yield the snapshot stream of a store at (index, term), in chunks of about one block."""
     digest = hashlib.sha256()
     head = _HEAD.pack(MAGIC, VERSION, index, term)
@@ -67,7 +67,7 @@ def _encode_block(flat: list[bytes], update: Callable[[bytes], None]) -> bytes:
     return block
 
 
-class Meter:
+class StreamSizeCounter:
     """Computes the length of a snapshot stream without producing it."""
 
     def __init__(self) -> None:
@@ -102,7 +102,7 @@ def _measure_bin_header(size: int) -> int:
     return 2 if size < 1 << 8 else 3 if size < 1 << 16 else 5
 
 
-class Parser:
+class SnapshotParser:
     """An incremental parser of snapshot streams. `take` returns records to store; `is_whole` means the hash matched.
 
     The records must not be used until `is_whole` is true.
@@ -170,20 +170,20 @@ class Parser:
         return records
 
 
-class StreamReader:
+class SnapshotStreamReader:
     """A `SnapshotReader` that produces the stream on demand and buffers only what may have to be resent.
 
     `read` can rewind by up to `window_bytes` from the buffer. Rewinding further restarts the stream.
     """
 
-    def __init__(self, moment: Moment, index: int, term: int, window_bytes: int) -> None:
+    def __init__(self, moment: ReadView, index: int, term: int, window_bytes: int) -> None:
         self.index, self.term = index, term
         self._moment = moment
         self._window_bytes = window_bytes
         self._restart_stream()
 
     def _restart_stream(self) -> None:
-        self._pieces = stream(self._moment.items(), self.index, self.term)
+        self._pieces = stream_snapshot(self._moment.items(), self.index, self.term)
         self._kept = bytearray()
         self._kept_from = 0
         self._is_done = False

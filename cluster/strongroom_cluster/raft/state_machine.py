@@ -5,13 +5,13 @@ from typing import Final, Protocol
 
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft.context import SnapshotWriter, Stages
+from strongroom_cluster.raft.context import SnapshotWriter, StagedStates
 from strongroom_cluster.raft.membership import MEMBERS_KEY, decode_members
-from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_NOTHING, KIND_RESTORE
+from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
 from strongroom_cluster.raft.replication.progress import SnapshotReader
 
 
-class Snapshots(Protocol):
+class SnapshotStore(Protocol):
     """Creates and receives snapshots of the store."""
 
     def open_reader(self) -> SnapshotReader:
@@ -23,7 +23,7 @@ class Snapshots(Protocol):
         ...
 
 
-class InstallableStages(Stages, Protocol):
+class InstallableStages(StagedStates, Protocol):
     """Staged states that can replace the store."""
 
     def install(self, stage: bytes, index: int, term: int) -> None:
@@ -31,7 +31,7 @@ class InstallableStages(Stages, Protocol):
         ...
 
 
-class RaftMachine:
+class RaftStateMachine:
     """Applies commands and configurations to the store, and provides its snapshots.
 
     The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store. `era` counts
@@ -39,9 +39,9 @@ class RaftMachine:
     `is_restored` is true if the last replacement was a restore.
     """
 
-    def __init__(self, machine: StateMachine, snapshots: Snapshots, stages: InstallableStages) -> None:
+    def __init__(self, machine: StateMachine, snapshots: SnapshotStore, stages: InstallableStages) -> None:
         self.machine: Final = machine
-        self.stages: Stages = stages
+        self.stages: StagedStates = stages
         self.era = 0
         self.is_restored = False
         self.on_replaced: list[Callable[[], None]] = []
@@ -69,7 +69,7 @@ class RaftMachine:
         elif kind == KIND_MEMBERS:
             decode_members(payload)
             self.machine.advance(index, term, [(MEMBERS_KEY, payload)])
-        elif kind == KIND_NOTHING:
+        elif kind == KIND_NOOP:
             self.machine.begin(index, term)
         elif kind == KIND_RESTORE:
             self._restore(index, term, payload)

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, field
 
-from strongroom_cluster.stats import Ring
+from strongroom_cluster.stats import ObservationRing
 
 
 @dataclass(slots=True)
-class Traffic:
+class PeerTraffic:
     """Raft traffic between this node and one peer. Byte counts are frame sizes before encryption."""
 
     messages_sent: int = 0
@@ -17,7 +17,7 @@ class Traffic:
 
 
 @dataclass(slots=True)
-class Stats:
+class RaftStats:
     """Counters since startup. Durations are in seconds."""
 
     # Entries
@@ -25,31 +25,33 @@ class Stats:
     applied: int = 0
     refused: int = 0  # proposals
     undecided: int = 0  # proposals whose outcome was not known in time
-    commit_seconds: Ring = field(default_factory=Ring)  # from proposal to acknowledgment
-    apply_seconds: Ring = field(default_factory=Ring)  # per batch of entries
-    apply_entries: Ring = field(default_factory=Ring)
-    sync_seconds: Ring = field(default_factory=Ring)  # writing and syncing the journal
-    sync_entries: Ring = field(default_factory=Ring)
+    commit_seconds: ObservationRing = field(default_factory=ObservationRing)  # from proposal to acknowledgment
+    apply_seconds: ObservationRing = field(default_factory=ObservationRing)  # per batch of entries
+    apply_entries: ObservationRing = field(default_factory=ObservationRing)
+    sync_seconds: ObservationRing = field(default_factory=ObservationRing)  # writing and syncing the journal
+    sync_entries: ObservationRing = field(default_factory=ObservationRing)
     # Leadership
     heartbeats_missed: int = 0  # election timeouts without contact from a leader
     elections_begun: int = 0
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
     followed: int = 0  # leaders followed
-    lead_seconds: Ring = field(default_factory=Ring)  # how long leadership lasted
-    handover_seconds: Ring = field(default_factory=Ring)
-    contact_seconds: Ring = field(default_factory=Ring)  # time since each voter responded, sampled every second
+    lead_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
+    handover_seconds: ObservationRing = field(default_factory=ObservationRing)
+    contact_seconds: ObservationRing = field(
+        default_factory=ObservationRing
+    )  # time since each voter responded, sampled every second
     # Reads
     read_rounds: int = 0
     reads_refused: int = 0
-    read_seconds: Ring = field(default_factory=Ring)
+    read_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Snapshots
     snapshots_sent: int = 0
     snapshots_received: int = 0
-    snapshot_send_seconds: Ring = field(default_factory=Ring)
-    snapshot_receive_seconds: Ring = field(default_factory=Ring)
+    snapshot_send_seconds: ObservationRing = field(default_factory=ObservationRing)
+    snapshot_receive_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Forwarding
-    forward_seconds: Ring = field(default_factory=Ring)
+    forward_seconds: ObservationRing = field(default_factory=ObservationRing)
     forwards_failed: int = 0
 
-    traffic: dict[str, Traffic] = field(default_factory=dict)
+    traffic: dict[str, PeerTraffic] = field(default_factory=dict)

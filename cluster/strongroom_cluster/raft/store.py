@@ -12,21 +12,26 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
-from strongroom_cluster.errors import JournalDamaged, JournalFull
-from strongroom_cluster.formats import NEWEST
-from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown, Handler, refuse
+from strongroom_cluster.errors import JournalCorrupt, JournalFull
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedResponse,
+    ForwardHandler,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+    reject_request,
+)
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.peer_connections import Peering
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.raft.certificates import Credentials
-from strongroom_cluster.raft.context import Place
+from strongroom_cluster.peer_connections import PeerConnections
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.raft.certificates import NodeCredentials
+from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE, FileBallot
-from strongroom_cluster.raft.disk.commit_index import load_known, save_known
+from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
-from strongroom_cluster.raft.disk.space import Space, fitting_reserve, shortage
-from strongroom_cluster.raft.disk.watermark import NAME as MARK
-from strongroom_cluster.raft.disk.watermark import NOWHERE, FileMark
+from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_shortage
+from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
 from strongroom_cluster.raft.restore.installation import (
@@ -34,20 +39,25 @@ from strongroom_cluster.raft.restore.installation import (
     RaftFileJournal,
     finish_installation,
 )
-from strongroom_cluster.raft.restore.quorum_recovery import RescueRefused, begin_rescue, end_rescue, load_rescue
-from strongroom_cluster.raft.restore.staging import FileStages, finish_restoration
-from strongroom_cluster.raft.state_machine import RaftMachine
-from strongroom_cluster.raft.stats import Stats
-from strongroom_cluster.raft.timeouts import Timings
-from strongroom_cluster.raft.transport import MtlsTransport
-from strongroom_cluster.recovery import Folder, Source
-from strongroom_cluster.store import Files
-from strongroom_storage.backends.lmdb import LMDBBackend, Moment
+from strongroom_cluster.raft.restore.quorum_recovery import (
+    QuorumRecoveryRejected,
+    begin_quorum_recovery,
+    end_quorum_recovery,
+    load_quorum_recovery,
+)
+from strongroom_cluster.raft.restore.staging import FileStagedStates, finish_interrupted_restore
+from strongroom_cluster.raft.state_machine import RaftStateMachine
+from strongroom_cluster.raft.stats import RaftStats
+from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.raft.transport import MTLSTransport
+from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.store import StoreFiles
+from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import GENERATION_PREFIX
-from strongroom_storage.errors import StoreDamaged, StoreFull
-from strongroom_storage.files import free_bytes, is_full
+from strongroom_storage.errors import StoreCorrupt, StoreFull
+from strongroom_storage.files import free_bytes, is_disk_full_error
 
 _log = structlog.get_logger("strongroom.store")
 
@@ -70,19 +80,19 @@ class RaftSettings:
     host: str
     port: int
     address: str  # host:port that the other nodes dial
-    timings: Timings = field(default_factory=Timings)
+    timings: RaftTimings = field(default_factory=RaftTimings)
     trailing_entries: int = TRAILING_ENTRIES
     checkpoint_bytes_min: int = JOURNAL_BYTES_MIN
     checkpoint_entries_min: int = 0
     reserve_bytes: int | None = None  # disk reserve; None derives it from the disk size
 
 
-class Copies(NamedTuple):
+class StateSources(NamedTuple):
     """The state machine and the two sources that can replace its store: snapshots and staged states."""
 
-    machine: RaftMachine
+    machine: RaftStateMachine
     snapshots: FileSnapshots
-    stages: FileStages
+    stages: FileStagedStates
 
 
 class RaftStore:
@@ -93,21 +103,23 @@ class RaftStore:
     """
 
     def __init__(
-        self, settings: RaftSettings, files: Files, copies: Copies, log: RaftLog, transport: MtlsTransport,
-        clock: Clock, answer: Handler,
+        self, settings: RaftSettings, files: StoreFiles, copies: StateSources, log: RaftLog, transport: MTLSTransport,
+        clock: Clock, answer: ForwardHandler,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
         self.log = log
         self.group = GroupCommit(log, shortage=self._describe_shortage)
         self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
-        self.peering = Peering(settings.host, settings.port, transport, answer, lambda node: node in log.members)
+        self.peering = PeerConnections(
+            settings.host, settings.port, transport, answer, lambda node: node in log.members
+        )
         self.stages = copies.stages
         self.traces = copies.machine.machine.traces
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._copies = copies
-        self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_known`
+        self._known: list[bytes | None] = []  # the `_NEEDED_FIRST` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -117,7 +129,9 @@ class RaftStore:
 
     def _describe_shortage(self) -> str:
         core = self.log.core
-        return shortage(core.name, core.space, {name: peer.room for name, peer in core.configuration.progress.items()})
+        return describe_shortage(
+            core.name, core.space, {name: peer.room for name, peer in core.configuration.progress.items()}
+        )
 
     @property
     def shared(self) -> LMDBBackend:
@@ -135,14 +149,14 @@ class RaftStore:
         return self.log.applied_index
 
     def bootstrap(self) -> None:
-        """Bootstrap a single-node cluster. Raises ProposalRefused unless the store is new."""
-        self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=NEWEST))
+        """Bootstrap a single-node cluster. Raises ProposalRejected unless the store is new."""
+        self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=LATEST_FORMAT))
 
     async def start(self) -> None:
         """Start limiting the resident memory of the store's mapping."""
         self._files.watch_memory()
 
-    async def enter(self, credentials: Credentials | None) -> None:
+    async def enter(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
 
         Raises OSError if the cluster address is in use.
@@ -151,7 +165,7 @@ class RaftStore:
             self.connect(credentials)
         await self.log.start()
 
-    def connect(self, credentials: Credentials) -> None:
+    def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or replace its certificate. Raises OSError if the address is in use."""
         if self.peering.is_open:
             self.peering.renew(credentials)
@@ -176,21 +190,22 @@ class RaftStore:
         self.barrier.seal()
         self._copies.snapshots.close()
         self.stages.close()
-        await self._files.close(is_clean=self.log.state is not Leadership.FAILED)
+        await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
-    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
+    async def forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
         """Forward a request to the active node.
 
-        Raises ForwardRefused if the request certainly had no effect, or ForwardUnknown if its outcome is unknown.
+        Raises ForwardRejected if the request certainly had no effect, or ForwardOutcomeUnknown if its outcome is
+        unknown.
         """
         leader = self.log.leader
         address = self.log.members.addresses.get(leader or "")
         if leader is None or address is None or leader == self.settings.node_id:
-            raise ForwardRefused("no other node is known to be active")
+            raise ForwardRejected("no other node is known to be active")
         began, stats = time.perf_counter(), self.log.stats
         try:
             return await self.peering.forward(leader, address, header, payload, patience_seconds)
-        except (ForwardRefused, ForwardUnknown):
+        except (ForwardRejected, ForwardOutcomeUnknown):
             stats.forwards_failed += 1
             raise
         finally:
@@ -205,7 +220,7 @@ class RaftStore:
             is_own = leader == self.settings.node_id
             self.peering.follow("" if is_own else leader, self.log.members.addresses.get(leader, ""))
 
-    def moment(self) -> tuple[Moment, int, int]:
+    def moment(self) -> tuple[LMDBReadView, int, int]:
         """Return a view of the current state, readable on another thread, and its last applied index and term."""
         machine = self._copies.machine
         return self._files.backend.moment(), machine.applied_index, machine.applied_term
@@ -224,9 +239,9 @@ class RaftStore:
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]
         if needed != self._known:
             try:
-                save_known(self._files.folder.path, index)
+                save_commit_index(self._files.folder.path, index)
             except OSError as error:
-                if not is_full(error):
+                if not is_disk_full_error(error):
                     raise
                 return  # retried after every applied entry until it succeeds
             self._known = needed
@@ -238,32 +253,34 @@ def open_raft_store(
     *,
     on_failure: OnFailure = lambda _error: None,
     clock: Clock = time.time,
-    answer: Handler = refuse,
+    answer: ForwardHandler = reject_request,
 ) -> RaftStore:
     """Open a node's store, creating the directory if necessary.
 
     A new store waits for `bootstrap` or for a leader to add it. `on_failure` is called once if the node must stop.
-    `answer` handles the requests that other nodes forward. Raises StoreLocked, StoreFull, or StoreDamaged, which names
+    `answer` handles the requests that other nodes forward. Raises StoreLocked, StoreFull, or StoreCorrupt, which names
     the file and the remedy.
     """
     try:
         return _open_store(path, settings, on_failure, clock, answer)
-    except (JournalDamaged, LogDiverged, MembersInvalid, RescueRefused) as error:
-        raise StoreDamaged(str(error)) from error
+    except (JournalCorrupt, LogDiverged, MembersInvalid, QuorumRecoveryRejected) as error:
+        raise StoreCorrupt(str(error)) from error
     except (JournalFull, OSError) as error:
-        if isinstance(error, JournalFull) or is_full(error):
+        if isinstance(error, JournalFull) or is_disk_full_error(error):
             raise StoreFull(f"no space left to open {path}: {error}; make room and start again") from error
         raise
 
 
-def _open_store(path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, answer: Handler) -> RaftStore:
-    folder = Folder(path)
-    stats = Stats()
-    transport = MtlsTransport(settings.node_id, settings.timings, stats.traffic)
+def _open_store(
+    path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, answer: ForwardHandler
+) -> RaftStore:
+    folder = StoreDirectory(path)
+    stats = RaftStats()
+    transport = MTLSTransport(settings.node_id, settings.timings, stats.traffic)
     with ExitStack() as undo:
         undo.callback(folder.unlock)
         finish_installation(folder)
-        finish_restoration(folder)
+        finish_interrupted_restore(folder)
         backend, journal = _open_files(folder)
         undo.callback(backend.close)
         undo.callback(journal.close)
@@ -271,14 +288,14 @@ def _open_store(path: Path, settings: RaftSettings, on_failure: OnFailure, clock
         _require_cluster(path, machine)
         snapshots = FileSnapshots(folder, backend, machine)
         undo.callback(snapshots.close)
-        stages = FileStages(folder, backend)
+        stages = FileStagedStates(folder, backend)
         undo.callback(stages.close)
-        raft_machine = RaftMachine(machine, snapshots, stages)
-        mark = FileMark(path / MARK)
+        raft_machine = RaftStateMachine(machine, snapshots, stages)
+        mark = FileWatermark(path / WATERMARK_FILE)
         undo.callback(mark.close)
-        if journal.last_index < machine.applied_index and mark.load()[0] > NOWHERE:
+        if journal.last_index < machine.applied_index and mark.load()[0] > EMPTY_LOG_END:
             journal.begin_behind(backend, machine.applied_index)
-        _replay_committed(raft_machine, journal, load_known(path))
+        _replay_committed(raft_machine, journal, load_commit_index(path))
         consensus = RaftJournal(
             journal,
             FileBallot(path / BALLOT_FILE),
@@ -288,23 +305,23 @@ def _open_store(path: Path, settings: RaftSettings, on_failure: OnFailure, clock
         )
         stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
         known = stored if consensus.newest_members is None else _decode_stored_members(consensus.newest_members[1])
-        begin_rescue(path, settings.node_id, known, consensus.last_index, clock())
-        rescue = load_rescue(path, stored)
+        begin_quorum_recovery(path, settings.node_id, known, consensus.last_index, clock())
+        rescue = load_quorum_recovery(path, stored)
         _handle_missing_entries(
             consensus, is_alone=set(known.voters) == {settings.node_id}, is_rescued=rescue is not None
         )
-        reserve = fitting_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
-        place = Place(
+        reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
+        place = RaftContext(
             name=settings.node_id,
             journal=consensus,
             machine=raft_machine,
             network=transport,
             timings=settings.timings,
             random=random_fraction,
-            space=Space(reserve),
+            space=DiskSpace(reserve),
             stats=stats,
             rescue=rescue,
-            rescued=lambda: end_rescue(path),
+            rescued=lambda: end_quorum_recovery(path),
         )
         log = RaftLog(place, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         undo.pop_all()
@@ -313,8 +330,8 @@ def _open_store(path: Path, settings: RaftSettings, on_failure: OnFailure, clock
     )
     log.after_apply(checkpointer.after_apply)
     log.watch_leader(lambda _leader: transport.dismiss_strangers())
-    files = Files(folder, backend, journal, checkpointer)
-    return RaftStore(settings, files, Copies(raft_machine, snapshots, stages), log, transport, clock, answer)
+    files = StoreFiles(folder, backend, journal, checkpointer)
+    return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, answer)
 
 
 def _decode_stored_members(stored: bytes | None) -> Members:
@@ -345,19 +362,19 @@ def random_fraction() -> float:
     return int.from_bytes(random_bytes(6), "big") / (1 << 48)
 
 
-def _open_files(folder: Folder) -> tuple[LMDBBackend, RaftFileJournal]:
-    """Open the live store and its journal. Raises StoreDamaged or JournalDamaged."""
+def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal]:
+    """Open the live store and its journal. Raises StoreCorrupt or JournalCorrupt."""
     source, was_clean = folder.prepare()
-    if source is Source.FRESH:
+    if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt rather than new.
         RaftFileJournal(folder, trusted_index=0, rewrite=False).close()
-    elif source is not Source.LIVE:
+    elif source is not StoreSource.LIVE:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
     with ExitStack() as undo:
         backend = LMDBBackend(folder.live)
         undo.callback(backend.close)
         applied = StateMachine(backend).applied_index
-        trusted = applied if source is Source.LIVE else 0
+        trusted = applied if source is StoreSource.LIVE else 0
         journal = RaftFileJournal(folder, trusted_index=trusted, rewrite=not was_clean)
         undo.callback(journal.close)
         folder.mark(is_clean=False)
@@ -366,14 +383,14 @@ def _open_files(folder: Folder) -> tuple[LMDBBackend, RaftFileJournal]:
 
 
 def _require_cluster(path: Path, machine: StateMachine) -> None:
-    """Raise StoreDamaged for a store without a configuration: a standalone store has a different journal format."""
+    """Raise StoreCorrupt for a store without a configuration: a standalone store has a different journal format."""
     if machine.applied_index and machine.backend.get(MEMBERS_KEY) is None:
-        raise StoreDamaged(
+        raise StoreCorrupt(
             f'{path} belongs to a node without a cluster: open it as storage "file", or choose another path'
         )
 
 
-def _replay_committed(machine: RaftMachine, journal: RaftFileJournal, known: int) -> None:
+def _replay_committed(machine: RaftStateMachine, journal: RaftFileJournal, known: int) -> None:
     """Replay the entries that this node knew to be committed and that its store has lost."""
     if known <= machine.applied_index:
         return

@@ -1,9 +1,9 @@
 """The only module that imports pysyncobj, which provides elections, votes, log matching and the commit rule.
 
-Its threads, sockets, files and use of pickle are replaced or disabled. `Library` overrides private names of one exact
-version, and `require_names` prevents startup if any is missing. The overrides fix behavior observed in 0.3.17: acks
-count regardless of their term, matching suffixes are truncated, an exception in apply is retried forever, a corrupt
-dump is ignored, and the guard against concurrent membership changes never engages.
+Its threads, sockets, files and use of pickle are replaced or disabled. `SyncObjRaft` overrides private names of one
+exact version, and `require_private_names` prevents startup if any is missing. The overrides fix behavior observed in
+0.3.17: acks count regardless of their term, matching suffixes are truncated, an exception in apply is retried forever,
+a corrupt dump is ignored, and the guard against concurrent membership changes never engages.
 """
 
 import sys
@@ -18,56 +18,56 @@ from pysyncobj.version import VERSION
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Duties, Place
+from strongroom_cluster.raft.context import LibraryCallbacks, RaftContext
 
-VERSION_WANTED: Final = "0.3.17"
+REQUIRED_VERSION: Final = "0.3.17"
 
 FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
 
 # The methods that are overridden or called, then the fields that are read or set. The last field is our own alias.
-METHODS: Final = (
+REQUIRED_METHODS: Final = (
     "_onTick", "_checkCommandsToApply", "_SyncObj__applyLogEntries", "_SyncObj__changeCluster",
     "_SyncObj__connectedToAnyone", "_SyncObj__doApplyCommand", "_SyncObj__doChangeCluster",
     "_SyncObj__generateRaftTimeout", "_SyncObj__getEntries", "_SyncObj__loadDumpFile", "_SyncObj__onBecomeLeader",
     "_SyncObj__onMessageReceived", "_SyncObj__onSetCodeVersion", "_SyncObj__parseChangeClusterRequest",
     "_SyncObj__sendAppendEntries", "_SyncObj__setCurrentTerm", "_SyncObj__setState", "_SyncObj__tryLogCompaction",
 )  # fmt: skip
-FIELDS: Final = (
+REQUIRED_FIELDS: Final = (
     "_SyncObj__connectedNodes", "_SyncObj__lastResponseTime", "_SyncObj__newAppendEntriesTime", "_SyncObj__noopIDx",
     "_SyncObj__otherNodes", "_SyncObj__raftCommitIndex", "_SyncObj__raftCurrentTerm",
     "_SyncObj__raftElectionDeadline", "_SyncObj__raftLastApplied", "_SyncObj__raftLeader", "_SyncObj__raftLog",
     "_SyncObj__raftMatchIndex", "_SyncObj__raftNextIndex", "_SyncObj__raftState", "_SyncObj__readonlyNodes",
     "_SyncObj__transferInProgress", "_SyncObj__transport", "_SyncObj__votedForNodeId", "_poller", "applied_index",
 )  # fmt: skip
-GLOBALS: Final = ("createJournal", "createPoller", "globalDnsResolver", "monotonicTime", "pickle")
+REQUIRED_GLOBALS: Final = ("createJournal", "createPoller", "globalDnsResolver", "monotonicTime", "pickle")
 
 
-class LibraryUnfit(ClusterError):
+class LibraryIncompatible(ClusterError):
     """The installed pysyncobj is not the expected one. The node must not run, because its safety depends on it."""
 
 
-class PickleRefused(ClusterError):
+class PickleForbidden(ClusterError):
     """Something tried to pickle or unpickle."""
 
 
-def require_names(
+def require_private_names(
     base: type = SyncObj, instance: object | None = None, module: object = library, version: str = VERSION
 ) -> None:
-    """Raise LibraryUnfit unless every private name that is overridden or used exists."""
-    missing = [name for name in METHODS if not callable(getattr(base, name, None))]
-    missing += [name for name in GLOBALS if not hasattr(module, name)]
+    """Raise LibraryIncompatible unless every private name that is overridden or used exists."""
+    missing = [name for name in REQUIRED_METHODS if not callable(getattr(base, name, None))]
+    missing += [name for name in REQUIRED_GLOBALS if not hasattr(module, name)]
     if instance is not None:
-        missing += [name for name in FIELDS if not hasattr(instance, name)]
-    if missing or version != VERSION_WANTED:
-        raise LibraryUnfit(
-            f"pysyncobj {VERSION_WANTED} is needed, this is {version}; names missing: {', '.join(missing) or 'none'}"
+        missing += [name for name in REQUIRED_FIELDS if not hasattr(instance, name)]
+    if missing or version != REQUIRED_VERSION:
+        raise LibraryIncompatible(
+            f"pysyncobj {REQUIRED_VERSION} is needed, this is {version}; names missing: {', '.join(missing) or 'none'}"
         )
 
 
 def _reject_pickle(*_arguments: object, **_keywords: object) -> NoReturn:
-    raise PickleRefused("pickle is disabled")
+    raise PickleForbidden("pickle is disabled")
 
 
 class _NoPickle:
@@ -85,7 +85,7 @@ class _NullPoller:
     subscribe = unsubscribe = poll = _ignore
 
 
-def disarm() -> None:
+def patch_library() -> None:
     """Replace pysyncobj's pickle, journal, poller and clock. Idempotent; runs when this module is imported.
 
     Pickle functions that pysyncobj's modules copied on import are disabled too.
@@ -105,16 +105,19 @@ def disarm() -> None:
     library.monotonicTime = now
 
 
-require_names()
-disarm()
+require_private_names()
+patch_library()
 
 
-class Adapter:
-    """The transport that pysyncobj sees. It turns outgoing messages into `Duties` calls and delivers nothing."""
+class TransportAdapter:
+    """The transport that pysyncobj sees.
+
+    It turns outgoing messages into `LibraryCallbacks` calls and delivers nothing.
+    """
 
     ready = True
 
-    def __init__(self, duties: Duties) -> None:
+    def __init__(self, duties: LibraryCallbacks) -> None:
         self._duties = duties
 
     def send(self, node: Node, message: dict[str, Any]) -> bool:
@@ -127,7 +130,7 @@ class Adapter:
             case {"type": "next_node_idx"}:
                 pass
             case _:
-                raise LibraryUnfit(f"nobody sends {message['type']} to {node.id}")
+                raise LibraryIncompatible(f"nobody sends {message['type']} to {node.id}")
         return True
 
     def tryGetReady(self) -> None:  # noqa: N802  -- pysyncobj's name
@@ -150,7 +153,7 @@ def _alias_attribute(name: str) -> property:
     return property(attrgetter(name), lambda library, value: setattr(library, name, value))
 
 
-class Library(SyncObj):  # type: ignore[misc]  # the library has no types
+class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     """pysyncobj with its I/O replaced and its state exposed under typed names."""
 
     is_leader = False  # whether this node believes it is leader; only a read round confirms that
@@ -169,7 +172,7 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
     _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
     _SyncObj__transferInProgress = _alias_attribute("is_successor")
 
-    def __init__(self, place: Place, duties: Duties) -> None:
+    def __init__(self, place: RaftContext, duties: LibraryCallbacks) -> None:
         self._duties = duties
         self._random = place.random
         self._journal = place.journal
@@ -190,8 +193,8 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
             password=None,
             onStateChanged=self._state_changed,
         )
-        super().__init__(Node(place.name), [], conf, transport=Adapter(duties), nodeClass=Node)
-        require_names(instance=self)
+        super().__init__(Node(place.name), [], conf, transport=TransportAdapter(duties), nodeClass=Node)
+        require_private_names(instance=self)
         self.applied_index = place.machine.applied_index
         self.opening_index = 0
 
@@ -381,13 +384,13 @@ class Library(SyncObj):  # type: ignore[misc]  # the library has no types
         """Do nothing: complete configurations are read from the journal."""
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> NoReturn:  # noqa: N802, N803, ARG002
-        raise LibraryUnfit("the library was to load a dump")
+        raise LibraryIncompatible("the library was to load a dump")
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryUnfit("the library was to apply a command")
+        raise LibraryIncompatible("the library was to apply a command")
 
     def _SyncObj__doChangeCluster(self, request: object, reverse: bool = False) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryUnfit("the library was to change the members")
+        raise LibraryIncompatible("the library was to change the members")
 
     def _SyncObj__changeCluster(self, request: object) -> NoReturn:  # noqa: N802, ARG002
-        raise LibraryUnfit("the library was to change the members")
+        raise LibraryIncompatible("the library was to change the members")

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 # Proposal timeout with a full disk. Nothing commits until an operator frees space, so writes should fail quickly.
-FULL_SECONDS: Final = 1.0
+DISK_FULL_TIMEOUT_SECONDS: Final = 1.0
 
 # A sync that follows this much idle time runs on a thread. That costs 0.15 ms more CPU time, at most 5% of a core. In
 # return, other requests, mostly reads, do not wait when a sync occasionally takes 40 ms.
@@ -15,7 +15,7 @@ MULTIPLIER_MAX: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Timings:
+class RaftTimings:
     """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s if it hangs.
 
     Raises ValueError for values that would prevent successful elections or stable leadership.
@@ -58,7 +58,7 @@ class Timings:
         """Return the delay before campaigning after granting a pre-vote: long enough for that election to finish."""
         return self.heartbeat_seconds * (2 + 2 * fraction)
 
-    def scaled(self, multiplier: int) -> "Timings":
+    def scaled(self, multiplier: int) -> "RaftTimings":
         """Return the timings scaled for a slow network by Vault's `performance_multiplier`. 0 means the default, 1.
 
         Raises ValueError outside 0 to 10.
@@ -77,4 +77,4 @@ class Timings:
 
 
 # The minimum election timeout. A leader that waits this long for a sync is still leader, but may soon be challenged.
-SLOW_SYNC_SECONDS: Final = Timings().election_seconds_min
+SLOW_SYNC_SECONDS: Final = RaftTimings().election_seconds_min

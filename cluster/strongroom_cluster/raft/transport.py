@@ -10,31 +10,31 @@ import socket
 import ssl
 from typing import Final, Protocol, cast
 
-from strongroom_cluster.formats import OLDEST, protocols
+from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
 from strongroom_cluster.raft.certificates import (
-    FAREWELL_SECONDS,
+    TLS_SHUTDOWN_SECONDS,
     CertificateInvalid,
-    Credentials,
+    NodeCredentials,
+    create_tls_context,
+    identify_peer,
     is_trusted,
-    make_context,
-    peer_of,
 )
 from strongroom_cluster.raft.messages import (
     FRAME_BYTES_MAX,
     Message,
     MessageInvalid,
-    MessageNewer,
+    MessageTypeUnknown,
     NotMember,
     decode,
     encode,
-    encode_oldest,
+    encode_for_first_release,
 )
-from strongroom_cluster.raft.rejections import Refusals
-from strongroom_cluster.raft.stats import Traffic
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.raft.stats import PeerTraffic
+from strongroom_cluster.raft.timeouts import RaftTimings
 
 # Negotiated through ALPN, so that several protocols and versions can share the cluster port.
-PROTOCOLS: Final = protocols("strongroom-raft")
+PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
 # that. It is identical in all formats.
@@ -47,15 +47,15 @@ _UNSENT_BYTES_MAX: Final = 64 << 20
 # Redial delay after being rejected as a non-member. If the node is added, a member dials it.
 NOT_MEMBER_SECONDS: Final = 5.0
 # An authenticated node greets immediately. It needs one connection, but several overlap while it reconnects.
-GREETING_SECONDS_MAX: Final = 2.0
-LINKS_OF_PEER_MAX: Final = 4
+GREETING_TIMEOUT_SECONDS: Final = 2.0
+LINKS_PER_PEER_MAX: Final = 4
 # Longer than a node restart, so that only a closed port or a wrong address is reported.
-UNREACHED_SECONDS: Final = 5.0
+UNREACHABLE_AFTER_SECONDS: Final = 5.0
 # Timeout for sending the final message on a connection.
 _LAST_WORD_SECONDS: Final = 1.0
 
 
-class Receiver(Protocol):
+class TransportReceiver(Protocol):
     """The callbacks through which the transport notifies a node."""
 
     @property
@@ -81,44 +81,47 @@ class Receiver(Protocol):
         ...
 
     def unreached(self, peer: str, address: str, reason: str) -> None:
-        """Handle a peer that has been unreachable for `UNREACHED_SECONDS`. Called on every further failed attempt."""
+        """Handle a peer that has been unreachable for `UNREACHABLE_AFTER_SECONDS`.
+
+        Called on every further failed attempt.
+        """
         ...
 
 
-class MtlsTransport:
+class MTLSTransport:
     """One connection to each member. If both sides dial, the connection dialed by the greater ID is retained."""
 
-    def __init__(self, name: str, timings: Timings, traffic: dict[str, Traffic] | None = None) -> None:
+    def __init__(self, name: str, timings: RaftTimings, traffic: dict[str, PeerTraffic] | None = None) -> None:
         self.name = name
-        self.traffic: dict[str, Traffic] = {} if traffic is None else traffic
+        self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic
         self.is_silent = False
         """Whether a drill has this node drop all messages, in both directions, while its connections stay open."""
         self._timings = timings
-        self.refusals = Refusals()
+        self.refusals = RejectionLog()
         self._addresses: dict[str, str] = {}
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open: set[_Link] = set()
         self._refused_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
-        self._receiver: Receiver | None = None
+        self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
 
-    def renew(self, credentials: Credentials) -> None:
+    def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and new trusted CAs for future connections.
 
         Connections to peers whose CA is no longer trusted are redialed by their dialer and closed after a grace period.
         """
-        self._context = make_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
+        self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in self._open:
             if not link.is_stale and not link.is_trusted(credentials.trusted):
                 link.is_stale = True
-                asyncio.get_running_loop().call_later(FAREWELL_SECONDS, link.end)
+                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.end)
 
     def make_link(self) -> asyncio.Protocol:
         """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
         return _Link(self, is_dialed=False)
 
-    def start(self, receiver: Receiver, credentials: Credentials) -> None:
+    def start(self, receiver: TransportReceiver, credentials: NodeCredentials) -> None:
         """Dial the members and report events to `receiver`."""
         self._receiver = receiver
         self.renew(credentials)
@@ -191,7 +194,7 @@ class MtlsTransport:
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
                         self.refusals.refuse(str(error), peer)
-                    elif now() - reached >= UNREACHED_SECONDS and self._receiver is not None:
+                    elif now() - reached >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
                         self._receiver.unreached(peer, self._addresses[peer], str(error) or "no answer")
             await asyncio.sleep(wait)
 
@@ -240,7 +243,7 @@ class MtlsTransport:
             self.refusals.refuse("no member of this cluster", link.peer)
             link.send(GREETING)
             link.finish(NotMember())
-        elif sum(other.peer == link.peer for other in self._open) > LINKS_OF_PEER_MAX:
+        elif sum(other.peer == link.peer for other in self._open) > LINKS_PER_PEER_MAX:
             self.refusals.refuse("too many connections of one node", link.peer)
             link.end()
         else:
@@ -279,13 +282,13 @@ class MtlsTransport:
 class _Link(asyncio.Protocol):
     """One TLS connection to a peer."""
 
-    def __init__(self, owner: MtlsTransport, *, is_dialed: bool) -> None:
+    def __init__(self, owner: MTLSTransport, *, is_dialed: bool) -> None:
         self._owner = owner
         self.is_dialed = is_dialed
         self.is_stale = False  # whether the peer's CA is no longer trusted
         self.peer = ""
-        self.reads = OLDEST  # the latest format that the peer reads
-        self.traffic = Traffic()
+        self.reads = OLDEST_FORMAT  # the latest format that the peer reads
+        self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
         self._has_greeted = False
@@ -295,7 +298,7 @@ class _Link(asyncio.Protocol):
         """Identify the peer from its verified certificate and send the greeting."""
         self._transport = cast("asyncio.Transport", transport)
         try:
-            self.peer, self.reads = peer_of(transport.get_extra_info("ssl_object"), PROTOCOLS)
+            self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
             self._owner.refusals.refuse(str(error), str(transport.get_extra_info("peername")))
             self.end()
@@ -305,11 +308,11 @@ class _Link(asyncio.Protocol):
         if not self._owner.opened(self):
             return
         self.send(GREETING)
-        asyncio.get_running_loop().call_later(GREETING_SECONDS_MAX, self._require_greeting)
+        asyncio.get_running_loop().call_later(GREETING_TIMEOUT_SECONDS, self._require_greeting)
 
     def say(self, message: Message) -> None:
         """Send a message in a format that the peer reads. Drop it if the peer does not support its type."""
-        body = encode(message) if self.reads > OLDEST else encode_oldest(message)
+        body = encode(message) if self.reads > OLDEST_FORMAT else encode_for_first_release(message)
         if body is not None:
             self.send(body)
 
@@ -378,7 +381,7 @@ class _Link(asyncio.Protocol):
             traffic.bytes_received += _LENGTH_BYTES + len(body)
             try:
                 message = decode(body)
-            except MessageNewer:
+            except MessageTypeUnknown:
                 return
             self._owner.received(self.peer, message)
         elif body == GREETING:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from strongroom_node.agent.config.schema import Program
-from strongroom_node.telemetry.exposition import Family, Point
+from strongroom_node.telemetry.exposition import MetricFamily, MetricPoint
 from strongroom_node.telemetry.series import Counter, Labels
 
 COUNTERS: Final[Mapping[str, str]] = {
@@ -47,11 +47,11 @@ class AgentMetrics:
         for counter in self._counters.values():
             counter.tick()
 
-    def collect(self) -> Iterator[Family]:
-        """Yield every metric, for `exposition.prometheus_text` or `exposition.json_summary`."""
+    def collect(self) -> Iterator[MetricFamily]:
+        """Yield every metric, for `exposition.render_prometheus` or `exposition.render_json_summary`."""
         for name, counter in self._counters.items():
-            point = Point(value=counter.value, interval=counter.interval)
-            yield Family(self._prefix + name, "counter", COUNTERS[name], [point])
+            point = MetricPoint(value=counter.value, interval=counter.interval)
+            yield MetricFamily(self._prefix + name, "counter", COUNTERS[name], [point])
         for name, series in self._gauges.items():
-            points = [Point(labels, value) for labels, value in series.items()]
-            yield Family(self._prefix + name, "gauge", GAUGES[name], points)
+            points = [MetricPoint(labels, value) for labels, value in series.items()]
+            yield MetricFamily(self._prefix + name, "gauge", GAUGES[name], points)

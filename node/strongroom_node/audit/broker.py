@@ -22,7 +22,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.errors import BarrierSealed, NotActive, StorageError
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
@@ -50,7 +50,7 @@ class _Trace(msgspec.Struct):
     answer: tuple[str, str, Response | None] | None = None
     """The timestamp, error text and response for the response entry."""
     shared: dict[str, SharedPart] = {}
-    ticket: Ticket | None = None
+    ticket: WriteFuture | None = None
     is_lost: bool = False
 
     def __repr__(self) -> str:
@@ -77,7 +77,7 @@ class AuditBroker:
         self._makers: dict[str, EntryMaker] = {}
         self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
-        self._ticket: Ticket | None = None
+        self._ticket: WriteFuture | None = None
         self._time = ""  # timestamp of the first queued entry
 
     @property
@@ -134,7 +134,7 @@ class AuditBroker:
             self._time = format_micros(micros(self._now()))
         return self._time
 
-    def _queue_entries(self, trace: _Trace, request: Request) -> Ticket:
+    def _queue_entries(self, trace: _Trace, request: Request) -> WriteFuture:
         """Queue a request's pending entries. The ticket resolves when they are durable, or fails with RecordLost."""
         if self._ticket is not None and trace.ticket is self._ticket:
             return self._ticket  # the request is still queued, so both entries are written together
@@ -145,7 +145,7 @@ class AuditBroker:
             self._add_entries(records, trace, request)
             return self.keeper.record(records, is_urgent=True)
         if self._ticket is None:
-            self._ticket = Ticket()
+            self._ticket = WriteFuture()
             asyncio.get_running_loop().call_soon(self._write_queued)
         self._queued.append((trace, request))
         return self._ticket
@@ -211,7 +211,7 @@ def _is_device_request(request: Request) -> bool:
     return request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"}
 
 
-async def _wait_until_durable(trace: _Trace, ticket: Ticket) -> None:
+async def _wait_until_durable(trace: _Trace, ticket: WriteFuture) -> None:
     """Wait until a request's entries are durable, up to those of `ticket`. Raises RecordLost."""
     if trace.ticket is not None and trace.ticket is not ticket:
         await trace.ticket

@@ -17,7 +17,7 @@ import msgspec
 from strongroom_node.audit import chain
 from strongroom_node.audit.chain import Link
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.files import free_bytes, sync_folder
+from strongroom_storage.files import free_bytes, sync_directory
 
 SEGMENT_BYTES: Final = 16 << 20
 """Small, so that delivered records are deleted soon; large enough that new files are rare."""
@@ -177,7 +177,7 @@ class Spool:
         file = os.open(path, self._flags | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
             _write_all(file, header)
-            sync_folder(self.folder)
+            sync_directory(self.folder)
         except OSError:
             os.close(file)
             path.unlink(missing_ok=True)

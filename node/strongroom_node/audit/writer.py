@@ -9,10 +9,10 @@ from typing import Final, Protocol
 
 import structlog
 
-from strongroom_cluster.stats import Ring
-from strongroom_cluster.sync_speed import Pace
+from strongroom_cluster.stats import ObservationRing
+from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_node.audit.spool import Chained, Spool
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
@@ -27,7 +27,7 @@ class RecordLost(Exception):
 class RecordKeeper(Protocol):
     """Storage for a broker's records: a `SpoolWriter`, or in a worker a channel to the core process."""
 
-    def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> Ticket:
+    def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """Store records, each a device ID and a JSON object. The ticket resolves when they are durable.
 
         The ticket fails with RecordLost if they cannot be stored. Urgent records are stored even if the spool is full.
@@ -39,13 +39,13 @@ class SpoolWriter:
     """The RecordKeeper for the local spool. It runs on one event loop and calls `on_written` after each batch."""
 
     def __init__(self, spool: Spool, on_written: Callable[[], None]) -> None:
-        self.write_seconds = Ring()
+        self.write_seconds = ObservationRing()
         self._spool = spool
         self._on_written = on_written
         self._waiting: list[tuple[str, bytes]] = []
-        self._ticket: Ticket | None = None
+        self._ticket: WriteFuture | None = None
         self._writing: asyncio.Future[float] | None = None
-        self._pace = Pace()
+        self._pace = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
         self._failed_at = self._named_at = float("-inf")
 
@@ -54,14 +54,14 @@ class SpoolWriter:
         """Return whether a write failed recently or the spool is full."""
         return monotonic() - self._failed_at < FAILING_SECONDS or self._spool.is_full
 
-    def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> Ticket:
+    def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """See RecordKeeper."""
         if self._spool.is_full and not is_urgent:
-            refused = Ticket()
+            refused = WriteFuture()
             refused.fail(self._report_failure("the spool is full: a device takes nothing"))
             return refused
         self._waiting.extend(records)
-        ticket = self._ticket = self._ticket or Ticket()
+        ticket = self._ticket = self._ticket or WriteFuture()
         if self._writing is None:
             self._flush_batch()
         return ticket
@@ -101,7 +101,7 @@ class SpoolWriter:
         self._spool.write(chained)
         return perf_counter() - began
 
-    def _handle_write_result(self, ticket: Ticket, writing: asyncio.Future[float]) -> None:
+    def _handle_write_result(self, ticket: WriteFuture, writing: asyncio.Future[float]) -> None:
         self._writing = None
         error = writing.exception()
         if error is None:
@@ -110,7 +110,7 @@ class SpoolWriter:
             ticket.fail(self._report_failure(str(error)))
         self._flush_batch()
 
-    def _acknowledge_batch(self, ticket: Ticket, seconds: float) -> None:
+    def _acknowledge_batch(self, ticket: WriteFuture, seconds: float) -> None:
         self._pace.note(seconds)
         self.write_seconds.observe(seconds)
         self._failed_at = float("-inf")

@@ -8,7 +8,7 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from strongroom_cluster.tcp_ports import read_port
+from strongroom_cluster.tcp_ports import parse_port
 
 API_PORT: Final = 8200
 
@@ -25,7 +25,7 @@ def split_address(address: str) -> tuple[str, int]:
     host, separator, port = address.rpartition(":")
     if not separator or (":" in host and not host.endswith("]")):
         host, port = address, str(API_PORT)
-    number = read_port(port)
+    number = parse_port(port)
     if number is None:
         raise AddressInvalid(f'"{address}" is no address to listen on')
     return host.removeprefix("[").removesuffix("]"), number

@@ -14,7 +14,7 @@ KNOWN_STORAGE_TYPES: Final = frozenset({
 })  # fmt: skip
 """The storage types of Vault and OpenBao, so that messages can distinguish an unsupported type from a typo."""
 
-BLOCKS: Final = frozenset(
+IGNORED_BLOCKS: Final = frozenset(
     {
         "audit",
         "entropy",
@@ -30,7 +30,7 @@ BLOCKS: Final = frozenset(
 )
 """Top-level blocks that are parsed but ignored."""
 
-SETTINGS: Final = frozenset(
+IGNORED_SETTINGS: Final = frozenset(
     {
         "administrative_namespace_path",
         "allow_unauthenticated_workflows",
@@ -87,6 +87,6 @@ RAFT_PREFIXES: Final = (
 """Name prefixes of the settings inside stanzas that have no effect."""
 
 
-def has_seal(kind: str) -> bool:
+def is_seal_available(kind: str) -> bool:
     """Return whether a seal type is built in or installed."""
     return kind in SEAL_TYPES or bool(entry_points(group=seals.ENTRY_POINT_GROUP, name=kind))

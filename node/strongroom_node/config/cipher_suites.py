@@ -2,7 +2,7 @@
 
 from typing import Final
 
-OFFERED: Final = {
+SUPPORTED_SUITES: Final = {
     "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256": "ECDHE-RSA-AES128-GCM-SHA256",
     "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384": "ECDHE-RSA-AES256-GCM-SHA384",
     "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "ECDHE-RSA-CHACHA20-POLY1305",
@@ -14,10 +14,10 @@ OFFERED: Final = {
 }
 """The configurable TLS 1.2 suites, mapped to OpenSSL's names."""
 
-OF_TLS_13: Final = frozenset({"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"})
+TLS_13_SUITES: Final = frozenset({"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"})
 """The TLS 1.3 suites, which are always enabled, as in Go."""
 
-RETIRED: Final = frozenset(
+RETIRED_SUITES: Final = frozenset(
     f"TLS_{exchange}_WITH_{cipher}"
     for exchange in ("RSA", "ECDHE_RSA", "ECDHE_ECDSA")
     for cipher in (

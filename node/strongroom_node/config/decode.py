@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import field, fields
 from typing import Any, Final, TypeAlias
 
-from strongroom_node.config.report import Report
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
 Readers: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
@@ -30,7 +30,7 @@ def setting(
     return field(default=default, metadata=metadata, repr=not is_secret)
 
 
-def readers_of(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
+def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
     """Return the field name and reader for every setting name and alias of a dataclass."""
     found: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
     for declared in fields(kind):
@@ -41,15 +41,15 @@ def readers_of(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], A
     return found
 
 
-def secret_names(kind: type[Any]) -> frozenset[str]:
+def list_secret_fields(kind: type[Any]) -> frozenset[str]:
     """Return the names of the fields that hold secrets."""
     return frozenset(declared.name for declared in fields(kind) if declared.metadata.get(_SECRET))
 
 
-def decode(
+def decode_block(
     readers: Readers,
     block: ObjectValue,
-    report: Report,
+    report: NoticeCollector,
     inner: Collection[str] = (),
 ) -> dict[str, Any]:
     """Decode the settings of a block into field values. `inner` names the nested blocks that the caller decodes.
@@ -71,14 +71,14 @@ def decode(
     return made
 
 
-def spellings(parent: ObjectValue, name: str) -> list[str]:
+def find_case_variants(parent: ObjectValue, name: str) -> list[str]:
     """Return the distinct case variants of a name that occur in a block, in source order."""
     return list(dict.fromkeys(item.name for item in parent.items if item.name.lower() == name))
 
 
-def stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
+def iter_stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
     """Yield every block called `name`. Raises HCLError if an item of that name is not a block."""
-    for spelled in spellings(parent, name):
+    for spelled in find_case_variants(parent, name):
         for item in parent.named(spelled):
             parts = item.value.items if isinstance(item.value, ListValue) else (item.value,)
             for part in parts:

@@ -9,8 +9,8 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import with_environment
-from strongroom_node.config.sources import variable
-from strongroom_node.config.storage import RaftConfig, StorageConfig, retry_join_of_text
+from strongroom_node.config.sources import read_variable
+from strongroom_node.config.storage import RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
 
 _SCALARS: Final = {
@@ -31,10 +31,10 @@ _SCALARS: Final = {
     "WORKERS": "workers",
 }
 _RAFT: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
-    "RAFT_NODE_ID": ("node_id", values.text),
-    "RAFT_PATH": ("path", values.text),
-    "RAFT_PERFORMANCE_MULTIPLIER": ("performance_multiplier", values.whole),
-    "RAFT_MAX_ENTRY_SIZE": ("max_entry_size", values.size),
+    "RAFT_NODE_ID": ("node_id", values.read_string),
+    "RAFT_PATH": ("path", values.read_string),
+    "RAFT_PERFORMANCE_MULTIPLIER": ("performance_multiplier", values.read_integer),
+    "RAFT_MAX_ENTRY_SIZE": ("max_entry_size", values.read_size),
 }
 
 
@@ -47,25 +47,25 @@ def apply_environment(
     """
     changes: dict[str, Any] = {}
     for name, target in _SCALARS.items():
-        found = variable(environ, name)
+        found = read_variable(environ, name)
         if found is not None and target not in passed_over:
-            changes[target] = value_of(found[0], found[1], SCALARS[target][1])
+            changes[target] = parse_value(found[0], found[1], SCALARS[target][1])
     if "api_addr" not in changes:
         old = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if old:
             changes["api_addr"] = old
-    unlocked = variable(environ, "DISABLE_USER_LOCKOUT")
-    if unlocked is not None and value_of(*unlocked, values.boolean):
+    unlocked = read_variable(environ, "DISABLE_USER_LOCKOUT")
+    if unlocked is not None and parse_value(*unlocked, values.read_boolean):
         changes["user_lockout"] = {"all": {"disable_lockout": True}}
     if config.storage is not None:
         changes["storage"] = _override_storage(config.storage, environ)
-    chosen = variable(environ, "SEAL_TYPE")
+    chosen = read_variable(environ, "SEAL_TYPE")
     seals = config.seals if chosen is None else _select_seals(config.seals, chosen[1].lower())
     changes["seals"] = tuple(with_environment(seal, environ) for seal in seals)
     return replace(config, **changes)
 
 
-def value_of(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
+def parse_value(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
     """Parse the value of a variable or flag as if it were in a file. Raises ConfigInvalid, naming the source."""
     try:
         return read(name, Literal(Kind.STRING, text, text, Position(1, 1)))
@@ -75,19 +75,19 @@ def value_of(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
 
 def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
     if storage.type == "postgresql":
-        url = variable(environ, "PG_CONNECTION_URL")
+        url = read_variable(environ, "PG_CONNECTION_URL")
         return storage if url is None else replace(storage, settings={**storage.settings, "connection_url": url[1]})
     if storage.raft is None:
         return storage
     changes: dict[str, Any] = {}
     for name, (target, read) in _RAFT.items():
-        found = variable(environ, name)
+        found = read_variable(environ, name)
         if found is not None:
-            changes[target] = value_of(found[0], found[1], read)
-    join = variable(environ, "RAFT_RETRY_JOIN")
+            changes[target] = parse_value(found[0], found[1], read)
+    join = read_variable(environ, "RAFT_RETRY_JOIN")
     if join is not None:
         try:
-            changes["retry_join"] = retry_join_of_text(join[1])
+            changes["retry_join"] = parse_retry_join(join[1])
         except HCLError as error:
             raise ConfigInvalid(f"{join[0]}: {error.reason}") from None
     raft: RaftConfig = replace(storage.raft, **changes)

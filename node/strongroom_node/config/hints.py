@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from strongroom_node.hcl import Item
 
 
-def hint_for(item: Item, known: Iterable[str]) -> str:
+def suggest_name(item: Item, known: Iterable[str]) -> str:
     """Return a hint about the likely mistake, or an empty string."""
     names = sorted(known)
     for key in item.keys[1:]:

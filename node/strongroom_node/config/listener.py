@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from strongroom_node.config import values
 from strongroom_node.config.addresses import AddressInvalid, expand_template, split_address
-from strongroom_node.config.cipher_suites import OF_TLS_13, OFFERED, RETIRED
-from strongroom_node.config.decode import decode, readers_of, setting, stanzas
-from strongroom_node.config.report import Report
+from strongroom_node.config.cipher_suites import RETIRED_SUITES, SUPPORTED_SUITES, TLS_13_SUITES
+from strongroom_node.config.decode import collect_readers, decode_block, iter_stanzas, setting
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.values import Network
 from strongroom_node.hcl import Block, HCLError, Position, to_plain
 
@@ -24,103 +24,103 @@ _PROXY_BEHAVIORS: Final = ("", "use_always", "allow_authorized", "deny_unauthori
 class ListenerTelemetry:
     """`telemetry { }` in a listener."""
 
-    unauthenticated_metrics_access: bool = setting(values.boolean, default=False)
-    disallow_metrics: bool = setting(values.boolean, default=False)
-    metrics_only: bool = setting(values.boolean, default=False)
-    metrics_path: str = setting(values.text, "")
+    unauthenticated_metrics_access: bool = setting(values.read_boolean, default=False)
+    disallow_metrics: bool = setting(values.read_boolean, default=False)
+    metrics_only: bool = setting(values.read_boolean, default=False)
+    metrics_path: str = setting(values.read_string, "")
 
 
 @dataclass(frozen=True, slots=True)
 class ListenerProfiling:
     """`profiling { }` in a listener."""
 
-    unauthenticated_pprof_access: bool = setting(values.boolean, default=False)
+    unauthenticated_pprof_access: bool = setting(values.read_boolean, default=False)
 
 
 @dataclass(frozen=True, slots=True)
 class ListenerInFlight:
     """`inflight_requests_logging { }` in a listener."""
 
-    unauthenticated_in_flight_requests_access: bool = setting(values.boolean, default=False)
+    unauthenticated_in_flight_requests_access: bool = setting(values.read_boolean, default=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerConfig:
     """One listener. Durations are seconds."""
 
-    type: str = setting(values.text, "tcp")
-    address: str = setting(values.text, "")
-    cluster_address: str = setting(values.text, "")
-    purpose: str = setting(values.text, "")
-    role: str = setting(values.text, "default")
-    chroot_namespace: str = setting(values.text, "")
-    require_request_header: bool = setting(values.boolean, default=False)
+    type: str = setting(values.read_string, "tcp")
+    address: str = setting(values.read_string, "")
+    cluster_address: str = setting(values.read_string, "")
+    purpose: str = setting(values.read_string, "")
+    role: str = setting(values.read_string, "default")
+    chroot_namespace: str = setting(values.read_string, "")
+    require_request_header: bool = setting(values.read_boolean, default=False)
 
-    max_request_size: int = setting(values.size, REQUEST_BYTES_MAX)
-    max_request_json_memory: int = setting(values.size, 0)
-    max_request_json_strings: int = setting(values.whole, 0)
+    max_request_size: int = setting(values.read_size, REQUEST_BYTES_MAX)
+    max_request_json_memory: int = setting(values.read_size, 0)
+    max_request_json_strings: int = setting(values.read_integer, 0)
     """0 selects the listener's default limits, which accept whatever Vault accepts; a negative value means no limit."""
-    max_request_duration: float = setting(values.duration, 0.0)
+    max_request_duration: float = setting(values.read_duration, 0.0)
     """0 selects the server's `default_max_request_duration`."""
-    http_read_timeout: float = setting(values.duration, 30.0)
-    http_read_header_timeout: float = setting(values.duration, 10.0)
-    http_write_timeout: float = setting(values.duration, 0.0)
-    http_idle_timeout: float = setting(values.duration, 300.0)
+    http_read_timeout: float = setting(values.read_duration, 30.0)
+    http_read_header_timeout: float = setting(values.read_duration, 10.0)
+    http_write_timeout: float = setting(values.read_duration, 0.0)
+    http_idle_timeout: float = setting(values.read_duration, 300.0)
 
-    tls_disable: bool = setting(values.boolean, default=False)
-    tls_cert_file: str = setting(values.text, "")
-    tls_key_file: str = setting(values.text, "")
-    tls_min_version: str = setting(values.text, "tls12")
-    tls_max_version: str = setting(values.text, "tls13")
-    tls_cipher_suites: tuple[str, ...] = setting(values.texts, ())
-    tls_prefer_server_cipher_suites: bool = setting(values.boolean, default=False)
-    tls_require_and_verify_client_cert: bool = setting(values.boolean, default=False)
-    tls_client_ca_file: str = setting(values.text, "")
-    tls_disable_client_certs: bool = setting(values.boolean, default=False)
-    tls_pki_path: str = setting(values.text, "")
+    tls_disable: bool = setting(values.read_boolean, default=False)
+    tls_cert_file: str = setting(values.read_string, "")
+    tls_key_file: str = setting(values.read_string, "")
+    tls_min_version: str = setting(values.read_string, "tls12")
+    tls_max_version: str = setting(values.read_string, "tls13")
+    tls_cipher_suites: tuple[str, ...] = setting(values.read_strings, ())
+    tls_prefer_server_cipher_suites: bool = setting(values.read_boolean, default=False)
+    tls_require_and_verify_client_cert: bool = setting(values.read_boolean, default=False)
+    tls_client_ca_file: str = setting(values.read_string, "")
+    tls_disable_client_certs: bool = setting(values.read_boolean, default=False)
+    tls_pki_path: str = setting(values.read_string, "")
     """Path in this cluster that signs the listener's certificate, such as `pki/sign/node`. Replaces the two files."""
-    tls_pki_names: tuple[str, ...] = setting(values.texts, ())
+    tls_pki_names: tuple[str, ...] = setting(values.read_strings, ())
     """Host names and IP addresses for the certificate signed at `tls_pki_path`."""
-    tls_acme_cache_path: str = setting(values.text, "")
-    tls_acme_ca_directory: str = setting(values.text, "")
-    tls_acme_test_ca_directory: str = setting(values.text, "")
-    tls_acme_ca_root: str = setting(values.text, "")
-    tls_acme_eab_key_id: str = setting(values.text, "")
-    tls_acme_eab_mac_key: str = setting(values.text, "", is_secret=True)
-    tls_acme_key_type: str = setting(values.text, "")
-    tls_acme_email: str = setting(values.text, "")
-    tls_acme_domains: tuple[str, ...] = setting(values.texts, ())
-    tls_acme_disable_http_challenge: bool = setting(values.boolean, default=False)
-    tls_acme_disable_alpn_challenge: bool = setting(values.boolean, default=False)
+    tls_acme_cache_path: str = setting(values.read_string, "")
+    tls_acme_ca_directory: str = setting(values.read_string, "")
+    tls_acme_test_ca_directory: str = setting(values.read_string, "")
+    tls_acme_ca_root: str = setting(values.read_string, "")
+    tls_acme_eab_key_id: str = setting(values.read_string, "")
+    tls_acme_eab_mac_key: str = setting(values.read_string, "", is_secret=True)
+    tls_acme_key_type: str = setting(values.read_string, "")
+    tls_acme_email: str = setting(values.read_string, "")
+    tls_acme_domains: tuple[str, ...] = setting(values.read_strings, ())
+    tls_acme_disable_http_challenge: bool = setting(values.read_boolean, default=False)
+    tls_acme_disable_alpn_challenge: bool = setting(values.read_boolean, default=False)
 
-    proxy_protocol_behavior: str = setting(values.text, "")
-    proxy_protocol_authorized_addrs: tuple[Network, ...] = setting(values.networks, ())
-    x_forwarded_for_authorized_addrs: tuple[Network, ...] = setting(values.networks, ())
-    x_forwarded_for_hop_skips: int = setting(values.whole, 0)
-    x_forwarded_for_reject_not_present: bool = setting(values.boolean, default=True)
-    x_forwarded_for_reject_not_authorized: bool = setting(values.boolean, default=True)
-    x_forwarded_for_client_cert_header: str = setting(values.text, "")
-    x_forwarded_for_client_cert_decoders: tuple[str, ...] = setting(values.texts, ())
-    x_forwarded_for_client_cert_keep_not_forwarded: bool = setting(values.boolean, default=False)
-    x_forwarded_for_client_cert_keep_unauthorized: bool = setting(values.boolean, default=False)
+    proxy_protocol_behavior: str = setting(values.read_string, "")
+    proxy_protocol_authorized_addrs: tuple[Network, ...] = setting(values.read_networks, ())
+    x_forwarded_for_authorized_addrs: tuple[Network, ...] = setting(values.read_networks, ())
+    x_forwarded_for_hop_skips: int = setting(values.read_integer, 0)
+    x_forwarded_for_reject_not_present: bool = setting(values.read_boolean, default=True)
+    x_forwarded_for_reject_not_authorized: bool = setting(values.read_boolean, default=True)
+    x_forwarded_for_client_cert_header: str = setting(values.read_string, "")
+    x_forwarded_for_client_cert_decoders: tuple[str, ...] = setting(values.read_strings, ())
+    x_forwarded_for_client_cert_keep_not_forwarded: bool = setting(values.read_boolean, default=False)
+    x_forwarded_for_client_cert_keep_unauthorized: bool = setting(values.read_boolean, default=False)
 
-    cors_enabled: bool = setting(values.boolean, default=False)
-    cors_allowed_origins: tuple[str, ...] = setting(values.texts, ())
-    cors_allowed_headers: tuple[str, ...] = setting(values.texts, ())
-    cors_allow_credentials: bool = setting(values.boolean, default=False)
-    custom_response_headers: Mapping[str, Mapping[str, str]] = setting(values.response_headers, {})
+    cors_enabled: bool = setting(values.read_boolean, default=False)
+    cors_allowed_origins: tuple[str, ...] = setting(values.read_strings, ())
+    cors_allowed_headers: tuple[str, ...] = setting(values.read_strings, ())
+    cors_allow_credentials: bool = setting(values.read_boolean, default=False)
+    custom_response_headers: Mapping[str, Mapping[str, str]] = setting(values.read_response_headers, {})
 
-    disable_unauthed_rekey_endpoints: bool = setting(values.boolean, default=False)
-    disable_unauthed_generate_root_endpoints: bool = setting(values.boolean, default=False)
-    disable_replication_status_endpoints: bool = setting(values.boolean, default=False)
-    redact_addresses: bool = setting(values.boolean, default=False)
-    redact_cluster_name: bool = setting(values.boolean, default=False)
-    redact_version: bool = setting(values.boolean, default=False)
+    disable_unauthed_rekey_endpoints: bool = setting(values.read_boolean, default=False)
+    disable_unauthed_generate_root_endpoints: bool = setting(values.read_boolean, default=False)
+    disable_replication_status_endpoints: bool = setting(values.read_boolean, default=False)
+    redact_addresses: bool = setting(values.read_boolean, default=False)
+    redact_cluster_name: bool = setting(values.read_boolean, default=False)
+    redact_version: bool = setting(values.read_boolean, default=False)
 
-    socket_mode: int = setting(values.octal, 0)
+    socket_mode: int = setting(values.read_file_mode, 0)
     """0 leaves the mode to the umask."""
-    socket_user: str = setting(values.text, "")
-    socket_group: str = setting(values.text, "")
+    socket_user: str = setting(values.read_string, "")
+    socket_group: str = setting(values.read_string, "")
 
     telemetry: ListenerTelemetry = field(default_factory=ListenerTelemetry)
     profiling: ListenerProfiling = field(default_factory=ListenerProfiling)
@@ -139,7 +139,7 @@ class ListenerConfig:
         return split_address(self.address)[1]
 
 
-_READERS: Final = readers_of(ListenerConfig)
+_READERS: Final = collect_readers(ListenerConfig)
 _INNER: Final[dict[str, type[Any]]] = {
     "telemetry": ListenerTelemetry,
     "profiling": ListenerProfiling,
@@ -150,12 +150,12 @@ _DEFAULT_ADDRESSES: Final = {"tcp": "127.0.0.1:8200", "unix": "/run/vault.sock"}
 _HIDDEN: Final = frozenset({"tls_acme_eab_mac_key"})
 
 
-def decode_listener(block: Block, report: Report) -> ListenerConfig:
+def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     """Decode one `listener` stanza. Raises HCLError."""
-    given = decode(_READERS, block.body, report, _INNER)
+    given = decode_block(_READERS, block.body, report, _INNER)
     for name, kind in _INNER.items():
-        for inner in stanzas(block.body, name, labels=0):
-            given[name] = kind(**decode(readers_of(kind), inner.body, report))
+        for inner in iter_stanzas(block.body, name, labels=0):
+            given[name] = kind(**decode_block(collect_readers(kind), inner.body, report))
     if block.labels:
         given["type"] = block.labels[0]
     if "type" not in given:
@@ -174,21 +174,25 @@ def decode_listener(block: Block, report: Report) -> ListenerConfig:
         raise HCLError(block.position, str(error)) from None
 
 
-def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: Report) -> tuple[str, ...]:
+def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeCollector) -> tuple[str, ...]:
     """Drop retired suites with a warning. Raises HCLError for an unknown name, or if no suite is left."""
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
     names = tuple(suite.strip() for suite in suites)
-    unknown = [name for name in names if name not in OFFERED and name not in OF_TLS_13 and name not in RETIRED]
+    unknown = [
+        name
+        for name in names
+        if name not in SUPPORTED_SUITES and name not in TLS_13_SUITES and name not in RETIRED_SUITES
+    ]
     if unknown:
         raise HCLError(position, f"tls_cipher_suites: unsupported cipher suite {unknown[0]}")
-    retired = [name for name in names if name in RETIRED]
+    retired = [name for name in names if name in RETIRED_SUITES]
     if not retired:
         return names
     if len(retired) == len(names):
         raise HCLError(position, f"tls_cipher_suites: none of these is offered any more: {', '.join(retired)}")
     report.warn(f"tls_cipher_suites: no longer offered, the others are: {', '.join(retired)}", position)
-    return tuple(name for name in names if name not in RETIRED)
+    return tuple(name for name in names if name not in RETIRED_SUITES)
 
 
 def _check_listener(made: ListenerConfig, position: Position) -> None:

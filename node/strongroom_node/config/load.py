@@ -7,16 +7,16 @@ from typing import Any, Final
 
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
-from strongroom_node.config.decode import decode, stanzas
+from strongroom_node.config.decode import decode_block, iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig, decode_listener
-from strongroom_node.config.local_copy import with_copy_folder
-from strongroom_node.config.notices import notices_of
+from strongroom_node.config.local_copy import with_default_copy_path
+from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
-from strongroom_node.config.report import ConfigInvalid, Notice, Place, Report
+from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
 from strongroom_node.config.schema import LEASE_TTL_SECONDS, SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
-from strongroom_node.config.sources import Source, read_sources
+from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
@@ -27,61 +27,65 @@ SEALS_MAX: Final = 8
 
 _STORAGE: Final = {"storage": "storage", "backend": "storage", "ha_storage": "ha_storage", "ha_backend": "ha_storage"}
 _BLOCKS: Final = frozenset(
-    {*_STORAGE, "listener", "seal", "telemetry", "service_registration", "user_lockout", *availability.BLOCKS}
+    {*_STORAGE, "listener", "seal", "telemetry", "service_registration", "user_lockout", *availability.IGNORED_BLOCKS}
 )
 _LOCKOUT: Final = {
-    "lockout_threshold": ("lockout_threshold", values.whole),
-    "lockout_duration": ("lockout_duration", values.duration),
-    "lockout_counter_reset": ("lockout_counter_reset", values.duration),
-    "disable_lockout": ("disable_lockout", values.boolean),
+    "lockout_threshold": ("lockout_threshold", values.read_integer),
+    "lockout_duration": ("lockout_duration", values.read_duration),
+    "lockout_counter_reset": ("lockout_counter_reset", values.read_duration),
+    "disable_lockout": ("disable_lockout", values.read_boolean),
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadedConfig:
     """A loaded configuration with its notices for the operator."""
 
     config: ServerConfig
-    notices: tuple[Notice, ...]
-    given: Mapping[str, Place]
+    notices: tuple[ConfigNotice, ...]
+    given: Mapping[str, SourceLocation]
     """The source location of each top-level setting that was specified."""
 
 
 @dataclass(slots=True)
-class _Merge:
+class _MergedSettings:
     """The merged settings of the sources read so far."""
 
     scalars: dict[str, Any] = field(default_factory=dict)
-    listeners: list[tuple[ListenerConfig, Place]] = field(default_factory=list)
+    listeners: list[tuple[ListenerConfig, SourceLocation]] = field(default_factory=list)
     seals: list[SealConfig] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
-    given: dict[str, Place] = field(default_factory=dict)
-    notices: list[Notice] = field(default_factory=list)
+    given: dict[str, SourceLocation] = field(default_factory=dict)
+    notices: list[ConfigNotice] = field(default_factory=list)
 
 
-def load(
+def load_config(
     paths: Sequence[str | Path],
     environ: Mapping[str, str],
     base: ServerConfig | None = None,
     *,
     is_reload: bool = False,
-) -> Loaded:
+) -> LoadedConfig:
     """Load files, directories and the environment, on top of `base` (the dev server's configuration) if provided.
 
     On a reload, the log level in the files takes precedence over the environment, as in Vault; otherwise it could not
     be changed on a running server. Raises ConfigInvalid.
     """
-    return merge(read_sources(paths, environ), environ, base, is_reload=is_reload)
+    return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload)
 
 
-def merge(
-    sources: Sequence[Source], environ: Mapping[str, str], base: ServerConfig | None = None, *, is_reload: bool = False
-) -> Loaded:
+def merge_sources(
+    sources: Sequence[ConfigSource],
+    environ: Mapping[str, str],
+    base: ServerConfig | None = None,
+    *,
+    is_reload: bool = False,
+) -> LoadedConfig:
     """Merge sources into one configuration; later sources take precedence. Raises ConfigInvalid."""
     base = base or ServerConfig()
-    start = Place("the built-in configuration")
-    state = _Merge(listeners=[(listener, start) for listener in base.listeners], seals=list(base.seals))
+    start = SourceLocation("the built-in configuration")
+    state = _MergedSettings(listeners=[(listener, start) for listener in base.listeners], seals=list(base.seals))
     try:
         for source in sources:
             _add_source(state, source)
@@ -92,7 +96,9 @@ def merge(
         raise
 
 
-def _finalize_config(state: _Merge, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool) -> Loaded:
+def _finalize_config(
+    state: _MergedSettings, base: ServerConfig, environ: Mapping[str, str], *, is_reload: bool
+) -> LoadedConfig:
     """Apply the environment to the merged settings and validate the result. Raises ConfigInvalid."""
     config = replace(
         base,
@@ -105,14 +111,14 @@ def _finalize_config(state: _Merge, base: ServerConfig, environ: Mapping[str, st
     passed_over = {"log_level"} if is_reload and "log_level" in state.given else set()
     config = _resolve_lease_ttls(_resolve_addresses(apply_environment(config, environ, passed_over)), state.given)
     _check_config(config)
-    config = with_copy_folder(config, environ)
-    state.notices += notices_of(config, state.given)
-    return Loaded(config, tuple(state.notices), state.given)
+    config = with_default_copy_path(config, environ)
+    state.notices += collect_notices(config, state.given)
+    return LoadedConfig(config, tuple(state.notices), state.given)
 
 
-def _add_source(state: _Merge, source: Source) -> None:
+def _add_source(state: _MergedSettings, source: ConfigSource) -> None:
     """Merge one source into `state`. Raises ConfigInvalid."""
-    report = Report(source.name)
+    report = NoticeCollector(source.name)
     try:
         _merge_document(state, source.tree, report)
     except HCLError as error:
@@ -121,20 +127,20 @@ def _add_source(state: _Merge, source: Source) -> None:
         state.notices += report.notices
 
 
-def _merge_document(state: _Merge, tree: ObjectValue, report: Report) -> None:
+def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
     """Merge the settings and stanzas of one document into `state`. Raises HCLError."""
-    state.scalars |= decode(SCALARS, tree, report, _BLOCKS)
+    state.scalars |= decode_block(SCALARS, tree, report, _BLOCKS)
     _add_storage(state, tree, report)
-    for block in stanzas(tree, "listener"):
+    for block in iter_stanzas(tree, "listener"):
         _add_listener(state, decode_listener(block, report), report.place(block.position))
-    state.seals += [decode_seal(block, report) for block in stanzas(tree, "seal")]
+    state.seals += [decode_seal(block, report) for block in iter_stanzas(tree, "seal")]
     if len(state.listeners) > LISTENERS_MAX or len(state.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
-    for block in stanzas(tree, "telemetry", labels=0):
+    for block in iter_stanzas(tree, "telemetry", labels=0):
         _set_stanza(state, "telemetry", decode_telemetry(block.body, report), report, block)
-    for block in stanzas(tree, "service_registration"):
+    for block in iter_stanzas(tree, "service_registration"):
         state.registrations |= decode_registration(block, report)
-    for block in stanzas(tree, "user_lockout"):
+    for block in iter_stanzas(tree, "user_lockout"):
         _add_lockout(state, block, report)
     for item in tree.items:
         name = item.name.lower()
@@ -142,7 +148,7 @@ def _merge_document(state: _Merge, tree: ObjectValue, report: Report) -> None:
         state.given[known[0] if known else _STORAGE.get(name, name)] = report.place(item.position)
 
 
-def _set_stanza(state: _Merge, name: str, value: Any, report: Report, block: Block) -> None:
+def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
     """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
     earlier = state.given.get(name)
     if earlier is not None and state.scalars.get(name) != value:
@@ -151,30 +157,30 @@ def _set_stanza(state: _Merge, name: str, value: Any, report: Report, block: Blo
     state.scalars[name] = value
 
 
-def _add_storage(state: _Merge, tree: ObjectValue, report: Report) -> None:
+def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
     """Merge the storage stanzas. A later source replaces a stanza entirely; one source may define each only once."""
     seen: set[str] = set()
     for name, target in _STORAGE.items():
-        for block in stanzas(tree, name):
+        for block in iter_stanzas(tree, name):
             if target in seen:
                 raise HCLError(block.position, f"only one {target} stanza is allowed")
             seen.add(target)
             _set_stanza(state, target, decode_storage(name, block, report), report, block)
 
 
-def _add_lockout(state: _Merge, block: Block, report: Report) -> None:
+def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) -> None:
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
         raise HCLError(block.position, f'user_lockout "{kind}": there are all, userpass, ldap and approle')
-    state.lockout.setdefault(kind, {}).update(decode(_LOCKOUT, block.body, report))
+    state.lockout.setdefault(kind, {}).update(decode_block(_LOCKOUT, block.body, report))
 
 
-def _add_listener(state: _Merge, listener: ListenerConfig, place: Place) -> None:
+def _add_listener(state: _MergedSettings, listener: ListenerConfig, place: SourceLocation) -> None:
     """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
     for index, (earlier, where) in enumerate(state.listeners):
         if (earlier.type, earlier.address) == (listener.type, listener.address):
             text = f"listener on {listener.address} replaces the one configured at {where}"
-            state.notices.append(Notice(text, place))
+            state.notices.append(ConfigNotice(text, place))
             state.listeners[index] = (listener, place)
             return
     state.listeners.append((listener, place))
@@ -194,7 +200,7 @@ def _resolve_addresses(config: ServerConfig) -> ServerConfig:
         raise ConfigInvalid(str(error)) from None
 
 
-def _resolve_lease_ttls(config: ServerConfig, given: Mapping[str, Place]) -> ServerConfig:
+def _resolve_lease_ttls(config: ServerConfig, given: Mapping[str, SourceLocation]) -> ServerConfig:
     """Resolve the lease TTLs. Raises ConfigInvalid if an explicit default exceeds the maximum.
 
     0 selects the built-in value, and an unset default is capped at the maximum.
@@ -218,14 +224,14 @@ def _check_config(config: ServerConfig) -> None:
     _check_seals(config.seals)
 
 
-def _format_location(place: Place | None) -> str:
+def _format_location(place: SourceLocation | None) -> str:
     return "" if place is None else f"{place}: "
 
 
 def _check_seals(seals: Sequence[SealConfig]) -> None:
     """Allow at most one enabled seal, plus one disabled seal as the source of a seal migration."""
     for seal in seals:
-        if not availability.has_seal(seal.type):
+        if not availability.is_seal_available(seal.type):
             known = ", ".join(sorted(availability.SEAL_TYPES))
             raise ConfigInvalid(
                 f'{_format_location(seal.place)}seal "{seal.type}" is not available in this version; there are {known}'

@@ -18,7 +18,7 @@ _OWNER_FILE: Final = "owner"
 _LOCK_FILE: Final = "postgresql/lock"
 
 
-def with_copy_folder(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
+def with_default_copy_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
     """Return the configuration with the default `path` filled in. Nothing is created."""
     storage = config.storage
     if storage is None or storage.type != "postgresql" or "path" in storage.settings:
@@ -27,7 +27,7 @@ def with_copy_folder(config: ServerConfig, environ: Mapping[str, str]) -> Server
     return replace(config, storage=replace(storage, settings=settings))
 
 
-def claim_folder(folder: Path, config: ServerConfig) -> None:
+def claim_legacy_directory(folder: Path, config: ServerConfig) -> None:
     """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
     if folder == _locate_legacy_directory():
         replace_file(folder / _OWNER_FILE, _hash_node(config).encode())

@@ -5,7 +5,7 @@ from dataclasses import fields
 from typing import Any
 
 from strongroom_node.config import availability
-from strongroom_node.config.report import Notice, Place
+from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_storage.seal.shares import KEY_BYTES
@@ -13,7 +13,7 @@ from strongroom_storage.seal.shares import KEY_BYTES
 _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
 
-def notices_of(config: ServerConfig, given: Mapping[str, Place]) -> list[Notice]:
+def collect_notices(config: ServerConfig, given: Mapping[str, SourceLocation]) -> list[ConfigNotice]:
     """Return all notices about a configuration. `given` holds the locations of the explicit settings."""
     return [
         *_report_ignored_top_level(config, given),
@@ -22,15 +22,15 @@ def notices_of(config: ServerConfig, given: Mapping[str, Place]) -> list[Notice]
     ]
 
 
-def _report_ignored_top_level(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
+def _report_ignored_top_level(config: ServerConfig, given: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.ha_storage is not None and not _has_lock(config):
         place = config.ha_storage.place
-        yield Notice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
+        yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
     for name, place in given.items():
-        if name in availability.BLOCKS:
-            yield Notice(f"{name} is read but not available in this version", place)
-        elif name in availability.SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
-            yield Notice(f"{name} has no effect in this version", place)
+        if name in availability.IGNORED_BLOCKS:
+            yield ConfigNotice(f"{name} is read but not available in this version", place)
+        elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
+            yield ConfigNotice(f"{name} has no effect in this version", place)
 
 
 def _has_lock(config: ServerConfig) -> bool:
@@ -39,56 +39,62 @@ def _has_lock(config: ServerConfig) -> bool:
     return kinds == ["postgresql", "consul"]
 
 
-def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[Notice]:
+def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for listener in config.listeners:
         for name in _list_changed_fields(listener, availability.LISTENER_PREFIXES):
-            yield Notice(f"{name} of the listener on {listener.address} has no effect in this version")
+            yield ConfigNotice(f"{name} of the listener on {listener.address} has no effect in this version")
         if listener.profiling.unauthenticated_pprof_access:
-            yield Notice(f"profiling of the listener on {listener.address} has no effect in this version")
+            yield ConfigNotice(f"profiling of the listener on {listener.address} has no effect in this version")
     for name in _list_changed_fields(config.telemetry, availability.TELEMETRY_PREFIXES):
-        yield Notice(f"{name} of telemetry has no effect in this version")
+        yield ConfigNotice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
         place = config.storage.place
         for name in _list_changed_fields(config.storage.raft, availability.RAFT_PREFIXES):
-            yield Notice(f'{name} of storage "raft" has no effect in this version', place)
+            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', place)
 
 
-def _report_risky_settings(config: ServerConfig, given: Mapping[str, Place]) -> Iterator[Notice]:
+def _report_risky_settings(config: ServerConfig, given: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.storage is not None and config.storage.type == "inmem" and config.storage.place is not None:
-        yield Notice('storage "inmem" keeps nothing: all data is lost when the server stops', config.storage.place)
+        yield ConfigNotice(
+            'storage "inmem" keeps nothing: all data is lost when the server stops', config.storage.place
+        )
     if config.storage is not None and config.storage.type == "raft" and not config.cluster_addr:
-        yield Notice('cluster_addr should be set with storage "raft"', config.storage.place)
+        yield ConfigNotice('cluster_addr should be set with storage "raft"', config.storage.place)
     for seal in config.seals:
         if seal.type == "transit":
             yield from _report_transit_risks(seal)
         elif seal.type == "static":
             yield from _report_static_key_paths(seal)
     if config.raw_storage_endpoint:
-        yield Notice(
+        yield ConfigNotice(
             "raw_storage_endpoint opens sys/raw to every token with sudo on it", given.get("raw_storage_endpoint")
         )
     for listener in config.listeners:
         if listener.type == "tcp" and listener.tls_disable and listener.host not in ("127.0.0.1", "::1", "localhost"):
-            yield Notice(f"the listener on {listener.address} has TLS disabled: tokens and secrets travel in clear")
+            yield ConfigNotice(
+                f"the listener on {listener.address} has TLS disabled: tokens and secrets travel in clear"
+            )
         if listener.tls_min_version in ("tls10", "tls11"):
-            yield Notice(f"tls_min_version of the listener on {listener.address} allows versions known to be weak")
+            yield ConfigNotice(
+                f"tls_min_version of the listener on {listener.address} allows versions known to be weak"
+            )
 
 
-def _report_transit_risks(seal: SealConfig) -> Iterator[Notice]:
+def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
     address = str(seal.settings.get("address", ""))
     if address.startswith("http://") and not address.startswith(_LOOPBACK):
-        yield Notice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
+        yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
-        yield Notice('seal "transit" does not verify its server: whoever answers gets the token', seal.place)
+        yield ConfigNotice('seal "transit" does not verify its server: whoever answers gets the token', seal.place)
 
 
-def _report_static_key_paths(seal: SealConfig) -> Iterator[Notice]:
+def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
     """Warn about a path of exactly 32 characters, which is a valid raw key and may already protect a store."""
     for name in ("current_key", "previous_key"):
         value = str(seal.settings.get(name, ""))
         if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):
             text = f'seal "static": {name} looks like a path, but its text is used as the key; a file is file:///PATH'
-            yield Notice(text, seal.place)
+            yield ConfigNotice(text, seal.place)
 
 
 def _list_changed_fields(value: Any, prefixes: tuple[str, ...]) -> list[str]:

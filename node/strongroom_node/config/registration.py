@@ -4,19 +4,19 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode
-from strongroom_node.config.report import Report
+from strongroom_node.config.decode import decode_block
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.storage import CONSUL
 from strongroom_node.hcl import Block, HCLError, Value
 from strongroom_node.registration.registry import BUILTIN
 
 _PARAMETERS: Final[Mapping[str, Mapping[str, Callable[[str, Value], Any]]]] = {
     "consul": CONSUL,
-    "kubernetes": {"namespace": values.text, "pod_name": values.text},
+    "kubernetes": {"namespace": values.read_string, "pod_name": values.read_string},
 }
 
 
-def decode_registration(block: Block, report: Report) -> dict[str, Mapping[str, Any]]:
+def decode_registration(block: Block, report: NoticeCollector) -> dict[str, Mapping[str, Any]]:
     """Decode one stanza into `{type: settings}`; an unknown type yields a warning and `{}`. Raises HCLError."""
     kind = block.labels[0].lower() if block.labels else ""
     if not kind:
@@ -25,4 +25,4 @@ def decode_registration(block: Block, report: Report) -> dict[str, Mapping[str, 
         report.warn(f'service_registration "{kind}" is not available in this version', block.position)
         return {}
     readers = {name: (name, read) for name, read in _PARAMETERS[kind].items()}
-    return {kind: decode(readers, block.body, report)}
+    return {kind: decode_block(readers, block.body, report)}

@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 
-RELOADED: Final = frozenset(
+RELOADABLE_SETTINGS: Final = frozenset(
     {
         "audit_file_dirs",
         "allow_audit_log_prefixing",
@@ -20,7 +20,7 @@ RELOADED: Final = frozenset(
 )
 """Top-level settings that a reload applies. A changed seal is only staged: see `server/seals.py`."""
 
-RELOADED_OF_LISTENER: Final = frozenset(
+RELOADABLE_LISTENER_SETTINGS: Final = frozenset(
     {
         "cors_allow_credentials",
         "cors_allowed_headers",
@@ -38,7 +38,7 @@ RELOADED_OF_LISTENER: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Reload:
+class ReloadPlan:
     """The result of comparing two configurations. Settings are identified by name."""
 
     config: ServerConfig
@@ -51,7 +51,7 @@ class Reload:
     """Settings that differ and keep their old value."""
 
 
-def plan_reload(old: ServerConfig, new: ServerConfig) -> Reload:
+def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
     """Compare a running configuration with a freshly loaded one."""
     changed: list[str] = []
     waiting: list[str] = []
@@ -59,10 +59,10 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> Reload:
         name = declared.name
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
-        (changed if name in RELOADED else waiting).append(name)
+        (changed if name in RELOADABLE_SETTINGS else waiting).append(name)
     listeners, waiting_listeners = _plan_listener_reload(old, new)
     config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in changed})
-    return Reload(
+    return ReloadPlan(
         config,
         tuple(changed),
         tuple(listener for listener in listeners if listener.type == "tcp" and not listener.tls_disable),
@@ -86,7 +86,9 @@ def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[L
             for declared in fields(ListenerConfig)
             if declared.compare and getattr(listener, declared.name) != getattr(other, declared.name)
         }
-        waiting += [f"listener {listener.address}: {name}" for name in changes if name not in RELOADED_OF_LISTENER]
-        kept.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADED_OF_LISTENER}))
+        waiting += [
+            f"listener {listener.address}: {name}" for name in changes if name not in RELOADABLE_LISTENER_SETTINGS
+        ]
+        kept.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS}))
     waiting += [f"listener {address}: added" for _, address in wanted]
     return tuple(kept), waiting

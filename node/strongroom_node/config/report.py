@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from strongroom_node.config.hints import hint_for
+from strongroom_node.config.hints import suggest_name
 from strongroom_node.hcl import HCLError, Item, Position
 
 
@@ -15,7 +15,7 @@ class ConfigInvalid(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class SourceLocation:
     """A position in a named source, or the entire source if `position` is None."""
 
     source: str
@@ -27,11 +27,11 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
+class ConfigNotice:
     """A warning for the log about a setting that may not do what the operator expects."""
 
     text: str
-    place: Place | None = None
+    place: SourceLocation | None = None
     hint: str = ""
 
     def __str__(self) -> str:
@@ -40,26 +40,26 @@ class Notice:
         return f"{self.text}{where}{self.hint and ': '}{self.hint}"
 
 
-class Report:
+class NoticeCollector:
     """Collects the notices of one source."""
 
     def __init__(self, source: str) -> None:
         """Create a report for `source`, which is a file path or the name of an environment variable."""
         self.source = source
-        self.notices: list[Notice] = []
+        self.notices: list[ConfigNotice] = []
 
-    def place(self, position: Position) -> Place:
+    def place(self, position: Position) -> SourceLocation:
         """Return the location of a position in this source."""
-        return Place(self.source, position)
+        return SourceLocation(self.source, position)
 
     def warn(self, text: str, position: Position | None = None) -> None:
         """Add a notice."""
-        self.notices.append(Notice(text, Place(self.source, position)))
+        self.notices.append(ConfigNotice(text, SourceLocation(self.source, position)))
 
     def unknown(self, item: Item, known: Iterable[str]) -> None:
         """Add a notice about an unknown key, in Vault's wording."""
         text = f"unknown or unsupported field {item.name} found in configuration"
-        self.notices.append(Notice(text, self.place(item.position), hint_for(item, known)))
+        self.notices.append(ConfigNotice(text, self.place(item.position), suggest_name(item, known)))
 
     def invalid(self, error: HCLError) -> ConfigInvalid:
         """Convert an HCL error to the error that aborts startup, prefixed with its location."""

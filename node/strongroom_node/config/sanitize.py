@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from typing import Any, Final
 
-from strongroom_node.config.decode import secret_names
+from strongroom_node.config.decode import list_secret_fields
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 
@@ -12,7 +12,7 @@ _NANOSECONDS: Final = 1_000_000_000
 _TELEMETRY_DURATIONS: Final = ("lease_metrics_epsilon", "prometheus_retention_time", "usage_gauge_period")
 
 
-def sanitized(config: ServerConfig) -> dict[str, Any]:
+def sanitize_config(config: ServerConfig) -> dict[str, Any]:
     """Return the configuration as JSON values. As in Vault, durations are seconds, but nanoseconds in `telemetry`."""
     made: dict[str, Any] = {}
     for name, _ in SCALARS.values():
@@ -40,7 +40,7 @@ def sanitized(config: ServerConfig) -> dict[str, Any]:
 
 
 def _sanitize_telemetry(telemetry: TelemetryConfig) -> dict[str, Any]:
-    hidden = secret_names(TelemetryConfig)
+    hidden = list_secret_fields(TelemetryConfig)
     made = {name: "" if name in hidden else value for name, value in asdict(telemetry).items()}
     for name in _TELEMETRY_DURATIONS:
         made[name] = int(made[name] * _NANOSECONDS)

@@ -6,13 +6,13 @@ from typing import Any, Final
 
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
-from strongroom_node.config.decode import readers_of, setting
+from strongroom_node.config.decode import collect_readers, setting
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.storage import StorageConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 from strongroom_node.hcl import HCLError, Literal, Value
-from strongroom_node.telemetry.log import level_named
+from strongroom_node.telemetry.log import parse_level
 
 LEASE_TTL_SECONDS: Final = 2_764_800.0
 """Vault's 768 hours, both for the default and the maximum."""
@@ -21,14 +21,14 @@ WORKERS_MAX: Final = 64
 
 
 def _parse_log_level(name: str, value: Value) -> str:
-    level = level_named(values.text(name, value) or "info")
+    level = parse_level(values.read_string(name, value) or "info")
     if level is None:
         raise HCLError(value.position, f"{name} must be trace, debug, info, warn or error")
     return level
 
 
 def _parse_log_format(name: str, value: Value) -> str:
-    given = values.text(name, value).strip().lower()
+    given = values.read_string(name, value).strip().lower()
     if given not in ("", "standard", "json"):
         raise HCLError(value.position, f"{name} must be standard or json")
     return given or "standard"
@@ -38,7 +38,7 @@ def _parse_workers(name: str, value: Value) -> int:
     """Parse the number of workers; `auto` becomes -1."""
     if isinstance(value, Literal) and value.text.lower() == "auto":
         return -1
-    count = values.whole(name, value)
+    count = values.read_integer(name, value)
     if not 0 <= count <= WORKERS_MAX:
         raise HCLError(value.position, f"{name} must be auto or a number from 0 to {WORKERS_MAX}")
     return count
@@ -57,77 +57,77 @@ class ServerConfig:
     """Vault's lockout settings, keyed by `all`, `userpass`, `ldap` or `approle`. Durations are in seconds."""
     service_registration: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
 
-    api_addr: str = setting(values.text, "", aliases=("redirect_addr", "advertise_addr"))
-    cluster_addr: str = setting(values.text, "")
-    cluster_name: str = setting(values.text, "")
-    cluster_cipher_suites: str = setting(values.text, "")
-    disable_clustering: bool = setting(values.boolean, default=False)
-    disable_standby_reads: bool = setting(values.boolean, default=False)
+    api_addr: str = setting(values.read_string, "", aliases=("redirect_addr", "advertise_addr"))
+    cluster_addr: str = setting(values.read_string, "")
+    cluster_name: str = setting(values.read_string, "")
+    cluster_cipher_suites: str = setting(values.read_string, "")
+    disable_clustering: bool = setting(values.read_boolean, default=False)
+    disable_standby_reads: bool = setting(values.read_boolean, default=False)
 
-    ui: bool = setting(values.boolean, default=False)
-    default_lease_ttl: float = setting(values.duration, LEASE_TTL_SECONDS)
-    max_lease_ttl: float = setting(values.duration, LEASE_TTL_SECONDS)
-    default_max_request_duration: float = setting(values.duration, 90.0)
-    cache_size: int = setting(values.whole, 131_072)
-    disable_cache: bool = setting(values.boolean, default=False)
-    disable_mlock: bool = setting(values.boolean, default=False)
-    disable_printable_check: bool = setting(values.boolean, default=False)
-    disable_sealwrap: bool = setting(values.boolean, default=False)
-    disable_indexing: bool = setting(values.boolean, default=False)
-    disable_performance_standby: bool = setting(values.boolean, default=False)
-    disable_sentinel_trace: bool = setting(values.boolean, default=False)
-    disable_sscts: bool = setting(values.boolean, default=False, aliases=("disable_ssct_tokens",))
-    raw_storage_endpoint: bool = setting(values.boolean, default=False)
-    introspection_endpoint: bool = setting(values.boolean, default=False)
-    enable_response_header_hostname: bool = setting(values.boolean, default=False)
-    enable_response_header_raft_node_id: bool = setting(values.boolean, default=False)
-    enable_unauthenticated_access: tuple[str, ...] = setting(values.texts, ())
-    imprecise_lease_role_tracking: bool = setting(values.boolean, default=False)
-    remove_irrevocable_lease_after: float = setting(values.duration, 0.0)
-    detect_deadlocks: str = setting(values.text, "")
-    experiments: tuple[str, ...] = setting(values.texts, ())
+    ui: bool = setting(values.read_boolean, default=False)
+    default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    default_max_request_duration: float = setting(values.read_duration, 90.0)
+    cache_size: int = setting(values.read_integer, 131_072)
+    disable_cache: bool = setting(values.read_boolean, default=False)
+    disable_mlock: bool = setting(values.read_boolean, default=False)
+    disable_printable_check: bool = setting(values.read_boolean, default=False)
+    disable_sealwrap: bool = setting(values.read_boolean, default=False)
+    disable_indexing: bool = setting(values.read_boolean, default=False)
+    disable_performance_standby: bool = setting(values.read_boolean, default=False)
+    disable_sentinel_trace: bool = setting(values.read_boolean, default=False)
+    disable_sscts: bool = setting(values.read_boolean, default=False, aliases=("disable_ssct_tokens",))
+    raw_storage_endpoint: bool = setting(values.read_boolean, default=False)
+    introspection_endpoint: bool = setting(values.read_boolean, default=False)
+    enable_response_header_hostname: bool = setting(values.read_boolean, default=False)
+    enable_response_header_raft_node_id: bool = setting(values.read_boolean, default=False)
+    enable_unauthenticated_access: tuple[str, ...] = setting(values.read_strings, ())
+    imprecise_lease_role_tracking: bool = setting(values.read_boolean, default=False)
+    remove_irrevocable_lease_after: float = setting(values.read_duration, 0.0)
+    detect_deadlocks: str = setting(values.read_string, "")
+    experiments: tuple[str, ...] = setting(values.read_strings, ())
 
     log_level: str = setting(_parse_log_level, "info")
     log_format: str = setting(_parse_log_format, "standard")
-    log_file: str = setting(values.text, "")
-    log_rotate_bytes: int = setting(values.size, 0)
-    log_rotate_duration: float = setting(values.duration, 86_400.0)
-    log_rotate_max_files: int = setting(values.whole, 0)
-    log_requests_level: str = setting(values.text, "")
-    pid_file: str = setting(values.text, "")
-    enable_post_unseal_trace: bool = setting(values.boolean, default=False)
-    post_unseal_trace_directory: str = setting(values.text, "")
+    log_file: str = setting(values.read_string, "")
+    log_rotate_bytes: int = setting(values.read_size, 0)
+    log_rotate_duration: float = setting(values.read_duration, 86_400.0)
+    log_rotate_max_files: int = setting(values.read_integer, 0)
+    log_requests_level: str = setting(values.read_string, "")
+    pid_file: str = setting(values.read_string, "")
+    enable_post_unseal_trace: bool = setting(values.read_boolean, default=False)
+    post_unseal_trace_directory: str = setting(values.read_string, "")
 
-    plugin_directory: str = setting(values.text, "")
-    plugin_tmpdir: str = setting(values.text, "")
-    plugin_file_uid: int = setting(values.whole, 0)
-    plugin_file_permissions: int = setting(values.octal, 0)
-    plugin_auto_download: bool = setting(values.boolean, default=False)
-    plugin_auto_register: bool = setting(values.boolean, default=False)
-    plugin_download_behavior: str = setting(values.text, "")
-    plugin_download_max_size: int = setting(values.size, 0)
+    plugin_directory: str = setting(values.read_string, "")
+    plugin_tmpdir: str = setting(values.read_string, "")
+    plugin_file_uid: int = setting(values.read_integer, 0)
+    plugin_file_permissions: int = setting(values.read_file_mode, 0)
+    plugin_auto_download: bool = setting(values.read_boolean, default=False)
+    plugin_auto_register: bool = setting(values.read_boolean, default=False)
+    plugin_download_behavior: str = setting(values.read_string, "")
+    plugin_download_max_size: int = setting(values.read_size, 0)
 
-    unsafe_allow_api_audit_creation: bool = setting(values.boolean, default=True)
+    unsafe_allow_api_audit_creation: bool = setting(values.read_boolean, default=True)
     """Defaults to true, unlike in OpenBao: the API may enable audit devices, but only under `audit_file_dirs`."""
-    allow_audit_log_prefixing: bool = setting(values.boolean, default=False)
-    audit_file_dirs: tuple[str, ...] = setting(values.texts, ())
+    allow_audit_log_prefixing: bool = setting(values.read_boolean, default=False)
+    audit_file_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for file audit devices enabled through the API; empty selects the built-in list."""
-    snapshot_dirs: tuple[str, ...] = setting(values.texts, ())
+    snapshot_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
-    unsafe_cross_namespace_identity: bool = setting(values.boolean, default=False)
-    unsafe_relative_paths: bool = setting(values.boolean, default=False)
-    allow_unauthenticated_workflows: bool = setting(values.boolean, default=False)
-    administrative_namespace_path: str = setting(values.text, "")
-    license_path: str = setting(values.text, "")
+    unsafe_cross_namespace_identity: bool = setting(values.read_boolean, default=False)
+    unsafe_relative_paths: bool = setting(values.read_boolean, default=False)
+    allow_unauthenticated_workflows: bool = setting(values.read_boolean, default=False)
+    administrative_namespace_path: str = setting(values.read_string, "")
+    license_path: str = setting(values.read_string, "")
     workers: int = setting(_parse_workers, -1)
     """Number of API worker processes in addition to the main process; -1 means one per spare core."""
 
 
-SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = readers_of(ServerConfig)
+SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_readers(ServerConfig)
 """Readers for the top-level keys that are not blocks."""
 
 
-def development_config(address: str = "127.0.0.1:8200") -> ServerConfig:
+def build_dev_config(address: str = "127.0.0.1:8200") -> ServerConfig:
     """Return the configuration of `server -dev`: in-memory storage and one listener without TLS."""
     host, port = split_address(address)
     shown = f"[{host}]" if ":" in host else host

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode
-from strongroom_node.config.report import Place, Report
+from strongroom_node.config.decode import decode_block
+from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
 _NAMES: Final[Mapping[str, str]] = {
@@ -36,10 +36,10 @@ _NAMES: Final[Mapping[str, str]] = {
 """Parameters of every seal of Vault 1.15 and OpenBao; each is a scalar."""
 
 _COMMON: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
-    "type": ("type", values.text),
-    "name": ("name", values.text),
-    "priority": ("priority", values.whole),
-    "disabled": ("disabled", values.boolean),
+    "type": ("type", values.read_string),
+    "name": ("name", values.read_string),
+    "priority": ("priority", values.read_integer),
+    "disabled": ("disabled", values.read_boolean),
 }
 
 
@@ -53,10 +53,10 @@ class SealConfig:
     disabled: bool = False
     """Marks the old seal in a seal migration."""
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    place: Place | None = field(default=None, compare=False)
+    place: SourceLocation | None = field(default=None, compare=False)
 
 
-def decode_seal(block: Block, report: Report) -> SealConfig:
+def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     """Decode one `seal` stanza. Raises HCLError."""
     kind = block.labels[0] if block.labels else ""
     if not kind and isinstance(found := block.body.find("type"), Literal):
@@ -65,9 +65,9 @@ def decode_seal(block: Block, report: Report) -> SealConfig:
         raise HCLError(block.position, "seal type must be specified")
     kind = kind.lower()
     known = _NAMES[kind].split() if kind in _NAMES else [item.name for item in block.body.items]
-    readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {name: (name, values.text) for name in known}
+    readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {name: (name, values.read_string) for name in known}
     readers |= _COMMON
-    given = decode(readers, block.body, report)
+    given = decode_block(readers, block.body, report)
     given.pop("type", None)
     return SealConfig(
         kind,

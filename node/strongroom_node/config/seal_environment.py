@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.sources import variable
+from strongroom_node.config.sources import read_variable
 
 _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
     "awskms": {"kms_key_id": "AWSKMS_SEAL_KEY_ID"},
@@ -70,7 +70,7 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
 
 
 def _read_variables(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
-    named = {name: variable(environ, ending) for name, ending in _NAMED.get(kind, {}).items()}
+    named = {name: read_variable(environ, ending) for name, ending in _NAMED.get(kind, {}).items()}
     found = {name: value[1] for name, value in named.items() if value is not None}
     for name, variables in _FOREIGN.get(kind, {}).items():
         value = next((environ[one] for one in variables if environ.get(one)), "")

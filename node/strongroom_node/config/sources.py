@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from strongroom_node.config.report import ConfigInvalid, Report
+from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import HCLError, Limits, ObjectValue, parse
 
 FILE_BYTES_MAX: Final = 4 << 20
@@ -13,7 +13,7 @@ _SUFFIXES: Final = (".hcl", ".json")
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class ConfigSource:
     """One parsed configuration document."""
 
     name: str
@@ -25,7 +25,7 @@ class Source:
         return self.name if self.tree.items else f"{self.name} (nothing is in it)"
 
 
-def variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
+def read_variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
     """Return the name and value of `BAO_<name>`, else of `VAULT_<name>`. An empty variable counts as unset."""
     for full in (f"BAO_{name}", f"VAULT_{name}"):
         if environ.get(full):
@@ -33,25 +33,25 @@ def variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:
     return None
 
 
-def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> list[Source]:
+def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> list[ConfigSource]:
     """Read all sources in order of increasing precedence. Raises ConfigInvalid.
 
     `VAULT_LOCAL_CONFIG` comes first, as when a container's entrypoint writes it to `local.json`. Each path follows,
     with a directory's files sorted by name. Without paths, `VAULT_CONFIG_PATH` is used.
     """
-    found: list[Source] = []
-    local = variable(environ, "LOCAL_CONFIG")
+    found: list[ConfigSource] = []
+    local = read_variable(environ, "LOCAL_CONFIG")
     if local is not None:
-        found.append(Source(local[0], parse_source(*local)))
+        found.append(ConfigSource(local[0], parse_source(*local)))
     given = list(paths)
-    config_path = variable(environ, "CONFIG_PATH")
+    config_path = read_variable(environ, "CONFIG_PATH")
     if not given and config_path is not None:
         given = [config_path[1]]
     for path in given:
         files = list(_list_config_files(Path(path)))
-        found += [Source(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
+        found += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
-            found.append(Source(f"{path}, a folder of which {' and '.join(_SUFFIXES)} files are read", parse("")))
+            found.append(ConfigSource(f"{path}, a folder of which {' and '.join(_SUFFIXES)} files are read", parse("")))
     return found
 
 
@@ -60,7 +60,7 @@ def parse_source(name: str, text: str) -> ObjectValue:
     try:
         return parse(text, Limits(size_max=FILE_BYTES_MAX))
     except HCLError as error:
-        raise Report(name).invalid(error) from None
+        raise NoticeCollector(name).invalid(error) from None
 
 
 def _list_config_files(path: Path) -> Iterator[Path]:

@@ -28,12 +28,12 @@ def _require_scalar(name: str, value: Value, wanted: str) -> Literal:
     return value
 
 
-def text(name: str, value: Value) -> str:
+def read_string(name: str, value: Value) -> str:
     """Read a string. A number or boolean is taken as written."""
     return _require_scalar(name, value, "a string").text
 
 
-def boolean(name: str, value: Value) -> bool:
+def read_boolean(name: str, value: Value) -> bool:
     """Read a boolean in any notation that Vault accepts."""
     literal = _require_scalar(name, value, "true or false")
     word = literal.text.strip().lower()
@@ -44,7 +44,7 @@ def boolean(name: str, value: Value) -> bool:
     raise HCLError(literal.position, f"{name} must be true or false")
 
 
-def whole(name: str, value: Value) -> int:
+def read_integer(name: str, value: Value) -> int:
     """Read an integer."""
     literal = _require_scalar(name, value, "a whole number")
     if isinstance(literal.value, int) and not isinstance(literal.value, bool):
@@ -54,7 +54,7 @@ def whole(name: str, value: Value) -> int:
     raise HCLError(literal.position, f"{name} must be a whole number")
 
 
-def size(name: str, value: Value) -> int:
+def read_size(name: str, value: Value) -> int:
     """Read a size in bytes: an integer, optionally with a unit, such as `10mib`."""
     literal = _require_scalar(name, value, "a size in bytes")
     count = parse_size(literal.text)
@@ -63,7 +63,7 @@ def size(name: str, value: Value) -> int:
     return count
 
 
-def duration(name: str, value: Value) -> float:
+def read_duration(name: str, value: Value) -> float:
     """Read a duration in seconds: a number, or a string such as `90s`, `1h30m` or `5d`."""
     literal = _require_scalar(name, value, "a duration")
     if literal.kind is not Kind.BOOL:
@@ -76,18 +76,18 @@ def duration(name: str, value: Value) -> float:
     raise HCLError(literal.position, f'{name} must be a duration such as "90s" or "5d"')
 
 
-def texts(name: str, value: Value) -> tuple[str, ...]:
+def read_strings(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):
-        return tuple(text(name, part) for part in value.items)
+        return tuple(read_string(name, part) for part in value.items)
     joined = _require_scalar(name, value, "a list of strings").text
     return tuple(part.strip() for part in joined.split(",") if part.strip())
 
 
-def networks(name: str, value: Value) -> tuple[Network, ...]:
+def read_networks(name: str, value: Value) -> tuple[Network, ...]:
     """Read IP addresses and CIDR blocks. A plain address becomes a single-address network."""
     found = []
-    for part in texts(name, value):
+    for part in read_strings(name, value):
         try:
             found.append(ip_network(part.strip(), strict=False))
         except ValueError:
@@ -95,7 +95,7 @@ def networks(name: str, value: Value) -> tuple[Network, ...]:
     return tuple(found)
 
 
-def octal(name: str, value: Value) -> int:
+def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode. The digits are octal, whether written as a string or as a number."""
     literal = _require_scalar(name, value, "an octal file mode")
     digits = literal.text.lower().removeprefix("0o")
@@ -104,19 +104,19 @@ def octal(name: str, value: Value) -> int:
     return int(digits or "0", 8)
 
 
-def mapping(name: str, value: Value) -> Mapping[str, Any]:
+def read_mapping(name: str, value: Value) -> Mapping[str, Any]:
     """Read a block as a dict of plain values."""
     if not isinstance(value, ObjectValue):
         raise HCLError(value.position, f"{name} must be a block")
     return {item.name: plain_value(item.value) for item in value.items}
 
 
-def anything(_name: str, value: Value) -> Any:
+def read_any(_name: str, value: Value) -> Any:
     """Read any value as plain Python values."""
     return plain_value(value)
 
 
-def response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:
+def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:
     """Read headers keyed by `default`, a status class (`2xx`) or a status (`404`). Join multiple values with `; `."""
     made: dict[str, dict[str, str]] = {}
     for part in value.items if isinstance(value, ListValue) else (value,):
@@ -136,7 +136,7 @@ def _parse_headers(name: str, value: Value) -> dict[str, str]:
             raise HCLError(part.position, f"{name} must hold headers by name")
         for item in part.items:
             joined = "; ".join(
-                texts(name, item.value) if isinstance(item.value, ListValue) else [text(name, item.value)]
+                read_strings(name, item.value) if isinstance(item.value, ListValue) else [read_string(name, item.value)]
             )
             if _HEADER.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in joined):
                 raise HCLError(item.position, f"{name}: not a header that HTTP can carry")

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from strongroom_node.ha.autopilot import UPDATE_SECONDS
+from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
@@ -27,7 +27,7 @@ class CoreConfig:
     """The full configuration without its secrets."""
     dev_root_token: str = field(default="", repr=False)
     dev_kv_version: str = "2"
-    autopilot_seconds: float = UPDATE_SECONDS
+    autopilot_seconds: float = UPDATE_INTERVAL_SECONDS
     retry_join: tuple[JoinTarget, ...] = ()
     joins_as_non_voter: bool = False
     snapshot_dirs: tuple[str, ...] = ()

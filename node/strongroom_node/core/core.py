@@ -26,13 +26,13 @@ from strongroom_node.core.parts import make_parts
 from strongroom_node.core.periodic import Periodic
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
-from strongroom_node.ha.active_duties import Activity
+from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
-from strongroom_storage.errors import NotActive, StoreDamaged
+from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
@@ -103,7 +103,7 @@ class Core:
         drill_cluster = self.cluster.drill_cluster
         self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
         self.traffic = Traffic(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
-        self.activity = Activity(store.log, self._begin_duties, self._end_duties)
+        self.activity = ActiveDuties(store.log, self._begin_duties, self._end_duties)
         self.active_since = 0.0
         store.log.after_apply(parts.watchers.notify_write)
 
@@ -241,7 +241,7 @@ class Core:
     async def _seal_and_auto_unseal(self) -> None:
         try:
             await self.keeper.lock_out()
-        except (SealConfigInvalid, UnwrapFailed, StoreDamaged) as error:
+        except (SealConfigInvalid, UnwrapFailed, StoreCorrupt) as error:
             _log.error("node stays sealed", reason=str(error))
 
     # --- status

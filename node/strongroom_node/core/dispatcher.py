@@ -6,11 +6,11 @@ from typing import Any
 
 import structlog
 
-from strongroom_cluster.forwarding.outcome import ForwardRefused
+from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.port import OrderedLog
-from strongroom_cluster.write_tracker import CURRENT, Changes
+from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.parts import Parts
-from strongroom_node.ha.gateway import Gateway, Run
+from strongroom_node.ha.gateway import Gateway, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -31,7 +31,7 @@ class Traffic:
         self,
         parts: Parts,
         log: OrderedLog,
-        run: Run,
+        run: RequestRunner,
         gateway: Gateway | None,
         elsewhere: Callable[[], dict[str, Any]] = dict,
     ) -> None:
@@ -49,9 +49,9 @@ class Traffic:
         return await self._track_request(request, self._gateway.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
-        """Handle a forwarded request. Raises ForwardRefused, without any effect, if this node is not active."""
+        """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""
         if self._gateway is None:
-            raise ForwardRefused("this node has no cluster")
+            raise ForwardRejected("this node has no cluster")
         return await self._track_request(request, self._gateway.handle_forwarded)
 
     def in_flight(self) -> dict[str, Any]:
@@ -69,20 +69,20 @@ class Traffic:
 
     async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the gateway."""
-        changes = Changes(self._log.era)
-        before = CURRENT.set(changes)
+        changes = RequestWrites(self._log.era)
+        before = CURRENT_WRITES.set(changes)
         try:
             response = await self._run(request)
         except (RequestError, StorageError):
             await changes.stand()
             raise
         finally:
-            CURRENT.reset(before)
+            CURRENT_WRITES.reset(before)
         if changes.basis is not None:
             await changes.stand()
         return response
 
-    async def _track_request(self, request: Request, work: Run) -> Response | None:
+    async def _track_request(self, request: Request, work: RequestRunner) -> Response | None:
         self._in_flight[request.id] = (self._parts.now(), request)
         started, response = time.perf_counter(), None
         try:

@@ -6,7 +6,7 @@ from strongroom_node.audit.manager import Auditing
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import Keeper, NodeFacts
 from strongroom_node.core.parts import Parts
-from strongroom_node.ha.snapshots.stream import Origin
+from strongroom_node.ha.snapshots.stream import SnapshotSource
 
 
 def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
@@ -22,11 +22,11 @@ def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
     )
 
 
-def origin(parts: Parts, keeper: Keeper) -> Origin:
+def origin(parts: Parts, keeper: Keeper) -> SnapshotSource:
     """Return the origin metadata for a snapshot taken on this node."""
     known, seal = facts(parts), keeper.seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
-    return Origin(PRODUCT_VERSION, known.cluster_id, known.cluster_name, shares)
+    return SnapshotSource(PRODUCT_VERSION, known.cluster_id, known.cluster_name, shares)
 
 
 def health(

@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.port import Leadership, OrderedLog
+from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_storage.errors import BarrierSealed, CommitUnknown, LogBusy, LogFailed, NotActive
 
 _log = structlog.get_logger("core.ha")
@@ -16,7 +16,7 @@ RETRY_SECONDS: Final = 1.0
 """Delay before retrying duties that failed to start."""
 
 
-class Activity:
+class ActiveDuties:
     """Tracks leadership between `start` and `stop`. If `begin` fails, `end` is called and `begin` is retried.
 
     `end` may be called at any time, and more than once.
@@ -28,7 +28,7 @@ class Activity:
         self.is_on_duty = False
         self._begin = begin
         self._end = end
-        self._state = Leadership.STANDBY
+        self._state = LeadershipState.STANDBY
         self._changed = asyncio.Event()
         self._is_stale = False
         self._following: asyncio.Task[None] | None = None
@@ -41,7 +41,7 @@ class Activity:
         In that case, an error from `begin` is raised.
         """
         loop = asyncio.get_running_loop()
-        if self._state is Leadership.ACTIVE:
+        if self._state is LeadershipState.ACTIVE:
             self._first = loop.create_future()
         self._following = loop.create_task(self._track_leadership(), name="activity")
         first = self._first
@@ -66,7 +66,7 @@ class Activity:
         self._is_stale = True
         self._changed.set()
 
-    def _on_state_change(self, state: Leadership) -> None:
+    def _on_state_change(self, state: LeadershipState) -> None:
         if state is not self._state:
             _log.info("node is " + state.value)
         self._state = state
@@ -79,7 +79,7 @@ class Activity:
             if self._is_stale:
                 self._is_stale = False
                 await self._stop_duties()
-            if self._state is not Leadership.ACTIVE:
+            if self._state is not LeadershipState.ACTIVE:
                 await self._stop_duties()
             elif not self.is_on_duty and not await self._start_duties():
                 pause = RETRY_SECONDS

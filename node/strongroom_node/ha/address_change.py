@@ -3,43 +3,45 @@
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_cluster.forwarding.outcome import ForwardRefused, ForwardUnknown
-from strongroom_cluster.peer_connections import Peering
+from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.peer_connections import PeerConnections
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.ha.roster import NodeRecord
 
-ADDRESS: Final = {KIND: "address"}
+ADDRESS_QUERY: Final = {KIND: "address"}
 """An empty request for the cluster address that a node advertises."""
 
-ADDRESS_SECONDS_MAX: Final = 2.0
+ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
-async def has_left(peering: Peering, node_id: str, address: str, told: NodeRecord) -> bool:
+async def has_left_address(peering: PeerConnections, node_id: str, address: str, told: NodeRecord) -> bool:
     """Return whether a node is gone from its old address or confirms the new one there, as it may serve both.
 
     Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
     """
     try:
-        answer = await peering.forward(node_id, address, ADDRESS, b"", ADDRESS_SECONDS_MAX)
-    except (ForwardRefused, ForwardUnknown):
+        answer = await peering.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
+    except (ForwardRejected, ForwardOutcomeUnknown):
         return True
     return answer.payload == told.cluster_address.encode()
 
 
-async def holder_of(peering: Peering, own_id: str, node_id: str, address: str, members: Mapping[str, str]) -> str:
+async def find_member_at(
+    peering: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
+) -> str:
     """Return the other member that responds at an address, or "". It may have moved, as when two swap addresses."""
     for other, known in members.items():
         if known == address and other != node_id:
             try:
                 if other != own_id:
-                    await peering.forward(other, address, ADDRESS, b"", ADDRESS_SECONDS_MAX)
-            except (ForwardRefused, ForwardUnknown):
+                    await peering.forward(other, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
+            except (ForwardRejected, ForwardOutcomeUnknown):
                 continue
             return other
     return ""
 
 
-def shared_addresses(own: NodeRecord, others: Mapping[str, NodeRecord]) -> list[tuple[str, str, str]]:
+def find_address_conflicts(own: NodeRecord, others: Mapping[str, NodeRecord]) -> list[tuple[str, str, str]]:
     """Return (setting, address, member) for each of this node's addresses that another member also advertises."""
     return [
         (setting, address, name)

@@ -9,13 +9,13 @@ from msgspec import msgpack
 
 from strongroom_cluster.autopilot import (
     AutopilotConfig,
-    Health,
+    NodeHealth,
     PeerStatus,
-    Promote,
-    Remove,
-    assess,
-    decide,
-    failure_tolerance,
+    PromoteLearner,
+    RemoveDeadNode,
+    assess_health,
+    choose_membership_change,
+    compute_failure_tolerance,
 )
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.members import Membership
@@ -27,7 +27,7 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.autopilot")
 
-UPDATE_SECONDS: Final = 2.0
+UPDATE_INTERVAL_SECONDS: Final = 2.0
 _PATH: Final = "autopilot"
 
 
@@ -42,7 +42,7 @@ class Autopilot:
         roster: Roster,
         now: Callable[[], float],
         monotonic: Callable[[], float],
-        update_seconds: float = UPDATE_SECONDS,
+        update_seconds: float = UPDATE_INTERVAL_SECONDS,
     ) -> None:
         self._view = barrier.view("core/raft/")
         self._log = log
@@ -51,7 +51,7 @@ class Autopilot:
         self._now = now
         self._monotonic = monotonic
         self._update_seconds = update_seconds
-        self._health: dict[str, Health] = {}
+        self._health: dict[str, NodeHealth] = {}
 
     def config(self) -> AutopilotConfig:
         """Return the autopilot configuration."""
@@ -82,7 +82,7 @@ class Autopilot:
         servers = {node_id: self._server(peer, health[node_id]) for node_id, peer in known.items()}
         return {
             "healthy": all(health[node_id].is_healthy for node_id in known),
-            "failure_tolerance": failure_tolerance(known.values(), health),
+            "failure_tolerance": compute_failure_tolerance(known.values(), health),
             "optimistic_failure_tolerance": 0,
             "leader": self._log.leader or "",
             "voters": sorted(peer.node_id for peer in known.values() if peer.is_voter),
@@ -103,23 +103,23 @@ class Autopilot:
             )
             for seen in self._log.peers()
         ]
-        self._health = assess(peers, self._health, self.config(), self._log.last_index, self._monotonic())
+        self._health = assess_health(peers, self._health, self.config(), self._log.last_index, self._monotonic())
         return peers
 
     async def _reconcile_members(self) -> None:
         try:
             peers = self._look()
-            decision = decide(peers, self._health, self.config(), self._monotonic())
-            if isinstance(decision, Promote):
+            decision = choose_membership_change(peers, self._health, self.config(), self._monotonic())
+            if isinstance(decision, PromoteLearner):
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))
                 _log.info("node promoted", node_id=decision.node_id)
-            elif isinstance(decision, Remove):
+            elif isinstance(decision, RemoveDeadNode):
                 _log.warning("dead node removed", node_id=decision.node_id)
                 await self._membership.remove(decision.node_id)
         except (RequestError, StorageError) as error:
             _log.warning("members not changed", reason=str(error))
 
-    def _server(self, peer: PeerStatus, health: Health) -> dict[str, Any]:
+    def _server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
         record = self._roster.find(peer.node_id)
         status = "leader" if peer.is_leader else "voter" if peer.is_voter else "non-voter"
         since = self._now() - (self._monotonic() - health.since)

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from strongroom_cluster.raft.certificates import Credentials, renewal_due
-from strongroom_node.ha.cluster_ca import AuthorityStore
+from strongroom_cluster.raft.certificates import NodeCredentials, is_renewal_due
+from strongroom_node.ha.cluster_ca import ClusterCAStore
 
 
 class NodeCertificate:
@@ -11,9 +11,9 @@ class NodeCertificate:
 
     def __init__(
         self,
-        authority: AuthorityStore,
+        authority: ClusterCAStore,
         node_id: str,
-        connect: Callable[[Credentials], None],
+        connect: Callable[[NodeCredentials], None],
         now: Callable[[], float],
     ) -> None:
         """Start without a certificate; `renew` issues the first."""
@@ -22,7 +22,7 @@ class NodeCertificate:
         self._connect = connect
         self._now = now
         self._index = -1  # log index of the CAs that it was issued with
-        self._credentials: Credentials | None = None
+        self._credentials: NodeCredentials | None = None
 
     @property
     def is_made(self) -> bool:
@@ -39,7 +39,11 @@ class NodeCertificate:
         An error from `connect` propagates, and the next call retries.
         """
         index = self._authority.index
-        if self._credentials is not None and index == self._index and not renewal_due(self._credentials, self._now()):
+        if (
+            self._credentials is not None
+            and index == self._index
+            and not is_renewal_due(self._credentials, self._now())
+        ):
             return False
         renewed = self._authority.credentials(self._node_id)
         if renewed is None:

@@ -10,24 +10,24 @@ import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.formats import OLDEST
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_cluster.write_tracker import note_act
-from strongroom_node.ha.address_change import ADDRESS, has_left, holder_of, shared_addresses
+from strongroom_cluster.write_tracker import record_side_effect
+from strongroom_node.ha.address_change import ADDRESS_QUERY, find_address_conflicts, find_member_at, has_left_address
 from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.certificate import NodeCertificate
-from strongroom_node.ha.cluster_ca import AuthorityStore
-from strongroom_node.ha.gateway import KIND, REQUEST, Gateway, Run
-from strongroom_node.ha.join.admission import Admission, SealFacts
+from strongroom_node.ha.cluster_ca import ClusterCAStore
+from strongroom_node.ha.gateway import KIND, REQUEST, Gateway, RequestRunner
+from strongroom_node.ha.join.admission import JoinAdmission, JoinSealInfo
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.root_key_distribution import ROOT_KEYS, Succession
-from strongroom_node.ha.roster import NodeRecord, Roster, decode_echo, own_record, shown, shown_leader
-from strongroom_node.ha.snapshots.automated import AutoSnapshots, Observer
-from strongroom_node.ha.snapshots.directory import AllowedFolders
-from strongroom_node.ha.snapshots.restorer import RaftTarget, Restorer
-from strongroom_node.ha.snapshots.stream import Origin, Snapshots
-from strongroom_node.ha.wire import WireInvalid, as_ceremony
+from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS, RootKeyDistributor
+from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
+from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
+from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
+from strongroom_node.ha.wire import WireInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Request
@@ -35,18 +35,18 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
 
-ECHO_SECONDS: Final = 2.0
+ECHO_INTERVAL_SECONDS: Final = 2.0
 """Interval at which a standby sends its record to the active node, and every node checks its certificate."""
 
-REMOVED: Final = "this node was removed from its cluster; to join again it needs an empty storage folder"
-REMOVED_SECONDS: Final = 0.5
+REMOVED_MESSAGE: Final = "this node was removed from its cluster; to join again it needs an empty storage folder"
+REMOVAL_GRACE_SECONDS: Final = 0.5
 """How long a node that is missing from its configuration waits for a leader with a newer one."""
 
-ALONE_SECONDS_MAX: Final = 10.0
+SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-voter node to apply its journal and become active."""
 
 ECHO: Final = {KIND: "echo"}
-FOR_ALL: Final = ROOT_KEYS | {ADDRESS[KIND]}
+KINDS_FOR_ALL_MEMBERS: Final = ROOT_KEY_KINDS | {ADDRESS_QUERY[KIND]}
 """The message kinds that every member handles, whether or not it is active."""
 
 CEREMONY: Final = {KIND: "ceremony"}
@@ -54,7 +54,7 @@ CEREMONY: Final = {KIND: "ceremony"}
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterFacts:
+class ClusterNodeInfo:
     """A node's advertised identity, with addresses as URLs, and the directories allowed for automated snapshots."""
 
     node_id: str
@@ -64,7 +64,7 @@ class ClusterFacts:
     snapshot_dirs: tuple[str, ...] = ()
 
 
-class Events(Protocol):
+class ClusterEvents(Protocol):
     """The callbacks through which the cluster reports events that affect this node."""
 
     def lost(self) -> None:
@@ -80,7 +80,7 @@ class Events(Protocol):
         ...
 
 
-class Cluster:
+class RaftCluster:
     """Owns a node's cluster components. Call `enter` after each unseal and `leave` before each seal.
 
     `origin` returns the metadata that identifies the source of a snapshot.
@@ -89,16 +89,16 @@ class Cluster:
     def __init__(
         self,
         store: RaftStore,
-        facts: ClusterFacts,
+        facts: ClusterNodeInfo,
         *,
-        seal_facts: SealFacts,
-        run: Run,
+        seal_facts: JoinSealInfo,
+        run: RequestRunner,
         where: Callable[[Request], Where],
         answers_again: Callable[[Request], bool],
         cluster_id: Callable[[], str],
-        events: Events,
-        origin: Callable[[], Origin],
-        observer: Callable[[], Observer],
+        events: ClusterEvents,
+        origin: Callable[[], SnapshotSource],
+        observer: Callable[[], SnapshotObserver],
         now: Callable[[], float],
         autopilot_seconds: float,
         monotonic: Callable[[], float] = time.monotonic,
@@ -110,25 +110,27 @@ class Cluster:
         self._now = now
         self._events = events
         self._is_lost = False
-        self.authority = AuthorityStore(store.barrier, now)
+        self.authority = ClusterCAStore(store.barrier, now)
         self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
         self.roster = Roster(store.barrier, monotonic)
         self.membership = Membership(facts.node_id, store.log, self.roster)
-        self.admission = Admission(
+        self.admission = JoinAdmission(
             store.barrier, store.log, self.membership, self.authority, self.roster, seal_facts, monotonic
         )
         self.autopilot = Autopilot(
             store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_seconds
         )
-        self.succession = Succession(store, self._lock_out)
-        self.snapshots = Snapshots(store, origin, now)
-        folders = AllowedFolders(store.folder, facts.snapshot_dirs)
+        self.succession = RootKeyDistributor(store, self._lock_out)
+        self.snapshots = SnapshotStreamer(store, origin, now)
+        folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, observer, now)
-        self.restorer = Restorer(store, RaftTarget(store), self.membership, seal_facts, self.active_address)
+        self.restorer = SnapshotRestorer(
+            store, RaftRestoreTarget(store), self.membership, seal_facts, self.active_address
+        )
         self.gateway = Gateway(
             store.log, run, where, self._forward, self.active_address, cluster_id, store.traces, answers_again
         )
-        self._own = own_record(facts.api_address, facts.cluster_address, facts.version)
+        self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)
         self._judging: asyncio.TimerHandle | None = None
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._on_state_replaced)
@@ -148,7 +150,7 @@ class Cluster:
     async def enter(self) -> None:
         """Start participating in the cluster after unsealing. Raises BadRequest if this node was removed."""
         if self.log.core.configuration.is_removed:
-            raise BadRequest(REMOVED)
+            raise BadRequest(REMOVED_MESSAGE)
         self._is_lost = False
         self._certificate.forget()
         try:
@@ -162,9 +164,9 @@ class Cluster:
         """Wait for a sole voter to become active, so that it is active by the time unsealing completes."""
         if set(self.log.members.voters) != {self.facts.node_id}:
             return
-        deadline = asyncio.get_running_loop().time() + ALONE_SECONDS_MAX
+        deadline = asyncio.get_running_loop().time() + SOLE_VOTER_TIMEOUT_SECONDS
         while not self.log.is_active and asyncio.get_running_loop().time() < deadline:
-            await self.log.next_change(ALONE_SECONDS_MAX)
+            await self.log.next_change(SOLE_VOTER_TIMEOUT_SECONDS)
 
     async def leave(self) -> None:
         """Stop participating in the cluster."""
@@ -193,7 +195,7 @@ class Cluster:
     async def look_after(self) -> None:
         """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
         others = {name: record for name, record in self.roster.all().items() if name != self.facts.node_id}
-        for setting, address, other in shared_addresses(self._own, others):
+        for setting, address, other in find_address_conflicts(self._own, others):
             _log.warning("address is that of another member too", setting=setting, address=address, other=other)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.succession.run())
@@ -211,7 +213,7 @@ class Cluster:
                     await self.gateway.send(ECHO, msgpack.encode(told))
             except (RequestError, StorageError) as error:
                 _log.debug("no echo", error=type(error).__name__)
-            await asyncio.sleep(ECHO_SECONDS)
+            await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def heard(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node."""
@@ -222,11 +224,17 @@ class Cluster:
         address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
         known = self.log.members.addresses.get(node_id, address)
         is_moved = address not in {"", known}
-        if is_moved and node_id != self.facts.node_id and not await has_left(self.store.peering, node_id, known, told):
+        if (
+            is_moved
+            and node_id != self.facts.node_id
+            and not await has_left_address(self.store.peering, node_id, known, told)
+        ):
             _log.warning("member is still where it was, somebody else tells another address", node_id=node_id)
             return
         members = self.log.members.addresses
-        if is_moved and (other := await holder_of(self.store.peering, self.facts.node_id, node_id, address, members)):
+        if is_moved and (
+            other := await find_member_at(self.store.peering, self.facts.node_id, node_id, address, members)
+        ):
             _log.warning("member tells the cluster_addr of another one", node_id=node_id, address=address, other=other)
             return
         await self.roster.note(node_id, told)
@@ -234,10 +242,10 @@ class Cluster:
             await self.membership.change(lambda now: now.with_learner(node_id, address))
             _log.info("member has another address", node_id=node_id, address=address)
 
-    async def answer(self, request: Forwarded) -> Answer:
-        """Handle a message whose kind is in `FOR_ALL`, on any member. Raises ForwardRefused."""
-        if request.header.get(KIND) == ADDRESS[KIND]:
-            return Answer({}, self.facts.cluster_address.encode())
+    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+        """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
+        if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
+            return ForwardedResponse({}, self.facts.cluster_address.encode())
         return await self.succession.answer(request)
 
     def _told(self) -> list[NodeRecord]:
@@ -252,7 +260,7 @@ class Cluster:
         """Check whether the applied entries changed the keys or removed this node."""
         self.succession.refresh()
         if self.log.core.configuration.is_removed and self._judging is None:
-            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._confirm_removal)
+            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._confirm_removal)
 
     def _confirm_removal(self) -> None:
         """Seal this node if it is still missing from the configuration and no longer hears from a leader.
@@ -263,7 +271,7 @@ class Cluster:
         if not self.log.core.configuration.is_removed:
             return
         if self.log.core.elections.is_following:
-            self._judging = asyncio.get_running_loop().call_later(REMOVED_SECONDS, self._confirm_removal)
+            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._confirm_removal)
         else:
             self._seal_node("this node was removed from its cluster")
 
@@ -287,11 +295,11 @@ class Cluster:
             _log.error("node seals itself", reason=reason)
             self._events.lost()
 
-    async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Answer:
+    async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
         """Forward a message to the active node, in a format that its version understands."""
-        if self.log.members.format == OLDEST and header == REQUEST:
+        if self.log.members.format == OLDEST_FORMAT and header == REQUEST:
             try:
-                ceremony = as_ceremony(payload)
+                ceremony = convert_to_legacy_ceremony(payload)
             except WireInvalid as error:
                 raise BadRequest(str(error)) from error
             if ceremony is not None:
@@ -314,7 +322,7 @@ class Cluster:
         """Return the response data of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
         return {
-            **shown_leader(record, active_since, is_self=self.log.is_active),
+            **format_leader(record, active_since, is_self=self.log.is_active),
             "raft_committed_index": self.log.core.raft.commit_index,
             "raft_applied_index": self.log.applied_index,
         }
@@ -327,7 +335,7 @@ class Cluster:
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
             silence = None if node_id == self.facts.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._now() - silence
-            told.append(shown(record, heard_at, is_active=node_id == self.log.leader))
+            told.append(format_node(record, heard_at, is_active=node_id == self.log.leader))
         return told
 
     async def hand_over(self) -> bool:
@@ -340,4 +348,4 @@ class Cluster:
         """Transfer leadership to another voter. Raises Unavailable if there are others and none takes over."""
         if not await self.log.hand_over() and len(self.log.members.voters) > 1:
             raise Unavailable("no other voter could take over")
-        note_act()
+        record_side_effect()

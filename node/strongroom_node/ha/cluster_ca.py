@@ -13,22 +13,22 @@ import structlog
 from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.raft.certificates import Authority, Credentials, issue, make_authority
+from strongroom_cluster.raft.certificates import ClusterCA, NodeCredentials, generate_ca, issue_node_certificate
 from strongroom_node.ha.roster import NodeRecord
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.secret import SecretBytes
 
 _log = structlog.get_logger("core.ha")
 
-ROTATION_SECONDS: Final = 365 * 86_400.0
-SETTLING_SECONDS: Final = 86_400.0
+ROTATION_INTERVAL_SECONDS: Final = 365 * 86_400.0
+TRUST_DELAY_SECONDS: Final = 86_400.0
 """Members of the first release do not report trust. They are assumed to trust a new CA after this generous delay."""
 
 _VIEW: Final = "core/raft/"
 _PATH: Final = "authorities"
 
 
-class StoredAuthority(Struct, frozen=True):
+class StoredCA(Struct, frozen=True):
     """A stored CA. `made` is its creation time in Unix seconds. It `signs` once every member trusts it."""
 
     certificate: bytes
@@ -46,43 +46,43 @@ class StoredAuthority(Struct, frozen=True):
         return f"<StoredAuthority {self.made:.0f}>"
 
 
-def signer(authorities: Sequence[StoredAuthority]) -> StoredAuthority:
+def find_signing_ca(authorities: Sequence[StoredCA]) -> StoredCA:
     """Return the CA that currently issues certificates. `authorities` is ordered oldest first."""
     return next((each for each in reversed(authorities) if each.signs), authorities[0])
 
 
-def is_rotation_due(authorities: Sequence[StoredAuthority], now: float) -> bool:
+def is_rotation_due(authorities: Sequence[StoredCA], now: float) -> bool:
     """Return whether a new CA should be generated."""
-    return not authorities or now - authorities[-1].made >= ROTATION_SECONDS
+    return not authorities or now - authorities[-1].made >= ROTATION_INTERVAL_SECONDS
 
 
-def followed(authorities: Sequence[StoredAuthority], added: StoredAuthority, now: float) -> tuple[StoredAuthority, ...]:
+def append_ca(authorities: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
     """Return the CAs with `added` appended, dropping those from which no member can have a certificate.
 
     A member may present a certificate from the oldest CA or the signing CA. A member of the first release may present
-    one from the latest CA that is older than `SETTLING_SECONDS`.
+    one from the latest CA that is older than `TRUST_DELAY_SECONDS`.
     """
     if not authorities:
         return (replace(added, signs=True),)
-    settled = [each for each in authorities if now - each.made >= SETTLING_SECONDS][-1:]
-    shown = (authorities[0], signer(authorities), *settled)
+    settled = [each for each in authorities if now - each.made >= TRUST_DELAY_SECONDS][-1:]
+    shown = (authorities[0], find_signing_ca(authorities), *settled)
     return (*(each for each in authorities if each in shown), added)
 
 
-def reviewed(
-    authorities: tuple[StoredAuthority, ...], members: Collection[NodeRecord], now: float
-) -> tuple[StoredAuthority, ...]:
+def advance_rotation(
+    authorities: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float
+) -> tuple[StoredCA, ...]:
     """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
-    newest, signing = authorities[-1], signer(authorities)
+    newest, signing = authorities[-1], find_signing_ca(authorities)
     if signing is not authorities[0] and all(each.shows == signing.name for each in members):
         return authorities[authorities.index(signing) :]
-    is_settled = now - newest.made >= SETTLING_SECONDS
+    is_settled = now - newest.made >= TRUST_DELAY_SECONDS
     if not newest.signs and all(each.trusts == newest.name or (is_settled and not each.trusts) for each in members):
         return (*authorities[:-1], replace(newest, signs=True))
     return authorities
 
 
-class AuthorityStore:
+class ClusterCAStore:
     """Stores and rotates the cluster's CAs. `now` returns Unix seconds."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
@@ -95,37 +95,37 @@ class AuthorityStore:
         return self._view.index_of(_PATH)
 
     @property
-    def all(self) -> tuple[StoredAuthority, ...]:
+    def all(self) -> tuple[StoredCA, ...]:
         """Return all trusted CAs, oldest first. Raises BarrierSealed."""
         return self._view.get_checked(_PATH, _decode_authorities) or ()
 
-    def credentials(self, node_id: str) -> Credentials | None:
+    def credentials(self, node_id: str) -> NodeCredentials | None:
         """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
         authorities = self.all
         if not authorities:
             return None
-        chosen = signer(authorities)
+        chosen = find_signing_ca(authorities)
         others = b"".join(each.certificate for each in authorities if each is not chosen)
-        authority = Authority(chosen.certificate, SecretBytes(chosen.key))
-        return issue(authority, node_id, self._now(), also_trusted=others)
+        authority = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
+        return issue_node_certificate(authority, node_id, self._now(), also_trusted=others)
 
     def told(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
         authorities = self.all
         if not authorities:
             return record
-        return replace(record, trusts=authorities[-1].name, shows=signer(authorities).name)
+        return replace(record, trusts=authorities[-1].name, shows=find_signing_ca(authorities).name)
 
     def renewed(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
-        return {_VIEW + _PATH: msgpack.encode(followed(self.all, self._generate_ca(), self._now()))}
+        return {_VIEW + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
 
     async def replace(self) -> None:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
             known = tx.get_checked(_PATH, _decode_authorities) or ()
-            tx.put(_PATH, msgpack.encode(followed(known, added, self._now())))
+            tx.put(_PATH, msgpack.encode(append_ca(known, added, self._now())))
         await tx.commit()
         _log.info("cluster authority made", trusted=len(self.all))
 
@@ -137,20 +137,20 @@ class AuthorityStore:
         if is_rotation_due(self.all, self._now()):
             await self.replace()
         authorities = self.all
-        if len(authorities) < 2 or reviewed(authorities, members, self._now()) == authorities:
+        if len(authorities) < 2 or advance_rotation(authorities, members, self._now()) == authorities:
             return
         with self._view.transaction() as tx:
             known = tx.get_checked(_PATH, _decode_authorities) or ()
-            after = reviewed(known, members, self._now()) if known else known
+            after = advance_rotation(known, members, self._now()) if known else known
             tx.put(_PATH, msgpack.encode(after))
         await tx.commit()
         if len(after) < len(known):
             _log.info("old cluster authority ended, it is trusted no more", trusted=len(after))
 
-    def _generate_ca(self) -> StoredAuthority:
-        made = make_authority(self._now())
-        return StoredAuthority(made.certificate, made.key.reveal(), self._now())
+    def _generate_ca(self) -> StoredCA:
+        made = generate_ca(self._now())
+        return StoredCA(made.certificate, made.key.reveal(), self._now())
 
 
-def _decode_authorities(packed: bytes) -> tuple[StoredAuthority, ...]:
-    return msgpack.decode(packed, type=tuple[StoredAuthority, ...])
+def _decode_authorities(packed: bytes) -> tuple[StoredCA, ...]:
+    return msgpack.decode(packed, type=tuple[StoredCA, ...])

@@ -10,7 +10,7 @@ from msgspec import DecodeError, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.port import ClusterStore
-from strongroom_node.ha.address_change import ADDRESS
+from strongroom_node.ha.address_change import ADDRESS_QUERY
 from strongroom_node.ha.drill_record import (
     MOUNT_PATH,
     WARMUP_SECONDS,
@@ -23,7 +23,7 @@ from strongroom_node.ha.drill_record import (
 )
 from strongroom_node.ha.gateway import KIND, Gateway
 from strongroom_node.ha.roster import Roster
-from strongroom_node.ha.snapshots.restorer import Restorer
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.running import BackgroundTasks
@@ -63,7 +63,7 @@ class DrillCluster(Protocol):
         ...
 
     @property
-    def restorer(self) -> Restorer:
+    def restorer(self) -> SnapshotRestorer:
         """Return the component that restores snapshots."""
         ...
 
@@ -268,7 +268,7 @@ class Drills:
         probe = self._cluster.store.peering.probe
         async with asyncio.TaskGroup() as group:
             probes = {
-                node_id: group.create_task(probe(node_id, address, ADDRESS, PROBE_TIMEOUT_SECONDS))
+                node_id: group.create_task(probe(node_id, address, ADDRESS_QUERY, PROBE_TIMEOUT_SECONDS))
                 for node_id, address in standbys.items()
             }
         return sorted(node_id for node_id, task in probes.items() if not task.result())

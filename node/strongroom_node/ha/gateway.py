@@ -10,29 +10,28 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_cluster.forwarding.outcome import ForwardRefused, ForwardUnknown
-from strongroom_cluster.traces import Traces
-from strongroom_cluster.write_tracker import CURRENT, Changes
-from strongroom_node.ha.index_header import Wanted, wanted_index
-from strongroom_node.ha.log import Log
-from strongroom_node.ha.wire import WireInvalid, decode_answer, encode_request
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.traces import RequestTraces
+from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
+from strongroom_node.ha.index_header import RequiredIndex, parse_required_index
+from strongroom_node.ha.log import GatewayLog
+from strongroom_node.ha.wire import WireInvalid, encode_request, unpack_response
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, RequestError, Unavailable
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.errors import CommitUnknown, LogBusy, NotActive, StorageError
 
-READS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
+READ_OPERATIONS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
 
-LEADER_SECONDS_MAX: Final = 5.0
+LEADER_TIMEOUT_SECONDS: Final = 5.0
 """How long a request waits for an active node: several elections. After that, an error is more useful to the client."""
 
-FORWARD_SECONDS_MAX: Final = 90.0
+FORWARD_TIMEOUT_SECONDS: Final = 90.0
 """Timeout for the active node's response. The listener's own timeout usually expires first."""
 
-INDEX_SECONDS_MAX: Final = 2.0
+INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
 _GOES: Final = frozenset({Where.USUAL, Where.ACTIVE})
@@ -47,15 +46,15 @@ KIND: Final = "kind"
 
 REQUEST: Final = {KIND: "request"}
 
-LEAD: Final = "lead"
+TERM_FIELD: Final = "lead"
 """The header field with the term in which a request may write. Set if the sender can find the write in the log."""
 
 
-Forward = Callable[[Mapping[str, str], bytes, float], Awaitable[Reply]]
-Run = Callable[[Request], Awaitable[Response | None]]
+ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
+RequestRunner = Callable[[Request], Awaitable[Response | None]]
 
 
-class _NothingWritten(ForwardRefused):
+class _NothingWritten(ForwardRejected):
     """The active node was lost, a new leader is elected, and the log has no write from the forwarded request."""
 
 
@@ -70,13 +69,13 @@ class Gateway:
 
     def __init__(
         self,
-        log: Log,
-        run: Run,
+        log: GatewayLog,
+        run: RequestRunner,
         where: Callable[[Request], Where],
-        forward: Forward,
+        forward: ForwardFunction,
         active_address: Callable[[], str],
         cluster_id: Callable[[], str],
-        traces: Traces | None = None,
+        traces: RequestTraces | None = None,
         answers_again: Callable[[Request], bool] = lambda _request: False,
     ) -> None:
         self._log = log
@@ -85,7 +84,7 @@ class Gateway:
         self._where = where
         self._forward = forward
         self._active_address = active_address
-        self._traces = traces or Traces()
+        self._traces = traces or RequestTraces()
         self._answers_again = answers_again
         self.forwarded = 0
         self.unknown = 0
@@ -95,10 +94,10 @@ class Gateway:
 
         Raises RequestError or StorageError. `RedirectToActive` is raised only if the request certainly had no effect.
         """
-        wanted = wanted_index(request.headers, self._cluster_id)
+        wanted = parse_required_index(request.headers, self._cluster_id)
         lead = self._log.lead
         goes = not lead and self._wants_active(request, wanted)
-        deadline = time.monotonic() + LEADER_SECONDS_MAX
+        deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
             if lead or not goes:
                 try:
@@ -115,7 +114,7 @@ class Gateway:
                 except _NothingWritten:
                     lead = self._log.lead
                     continue
-                except ForwardRefused:
+                except ForwardRejected:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._build_redirect()
@@ -123,31 +122,31 @@ class Gateway:
             lead = self._log.lead
 
     async def handle_forwarded(self, request: Request) -> Response | None:
-        """Handle a forwarded request. Raises ForwardRefused if this node is not active and did nothing."""
+        """Handle a forwarded request. Raises ForwardRejected if this node is not active and did nothing."""
         lead = self._log.lead
         if not lead or lead > request.lead > 0:  # it was sent in one of this node's earlier terms
-            raise ForwardRefused("this node is not active")
+            raise ForwardRejected("this node is not active")
         request.lead = min(lead, request.lead)
-        deadline = time.monotonic() + LEADER_SECONDS_MAX
+        deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            return await self._here(request, Wanted(), lead, deadline)
+            return await self._here(request, RequiredIndex(), lead, deadline)
         except NotActive as error:
-            raise ForwardRefused("this node is not active any more") from error
+            raise ForwardRejected("this node is not active any more") from error
 
     async def send(self, header: Mapping[str, str], payload: bytes) -> EncodedResponse:
         """Send a message to the active node, waiting for one if necessary. Raises Unavailable or CommitUnknown."""
-        deadline = time.monotonic() + LEADER_SECONDS_MAX
+        deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
             try:
                 return (await self._forward_or_raise_unknown(header, payload))[0]
-            except ForwardRefused as error:
+            except ForwardRejected as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable("no active Vault instance found") from error
             await self._log.next_change(_PAUSE_SECONDS)
 
     async def fresh(self) -> int:
         """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
-        return await self._obtain_read_index(time.monotonic() + LEADER_SECONDS_MAX)
+        return await self._obtain_read_index(time.monotonic() + LEADER_TIMEOUT_SECONDS)
 
     def may_forward(self, request: Request) -> bool:
         """Return whether the client allows request forwarding."""
@@ -155,7 +154,7 @@ class Gateway:
 
     # Local handling
 
-    async def _here(self, request: Request, wanted: Wanted, lead: int, deadline: float) -> Response | None:
+    async def _here(self, request: Request, wanted: RequiredIndex, lead: int, deadline: float) -> Response | None:
         """Handle a request locally, against state that is verified to be current.
 
         A standby obtains a read index first. The active node has all writes unless it has lost leadership, so it
@@ -163,7 +162,7 @@ class Gateway:
         the leader can commit it. Raises NotActive if nothing was written and another node must handle the request.
         """
         proof: asyncio.Future[int | None] | None = None
-        is_read = request.operation in READS
+        is_read = request.operation in READ_OPERATIONS
         if not lead or (is_read and self._log.is_behind):
             await self._obtain_read_index(deadline)
             lead = 0  # no confirmation is needed
@@ -172,7 +171,7 @@ class Gateway:
         if wanted.index > self._log.applied_index:
             await self._wait_for_index(wanted.index)
         changes = self._track_changes(request)
-        before = CURRENT.set(changes)
+        before = CURRENT_WRITES.set(changes)
         try:
             response = await self._run(request)
         except NotActive as error:
@@ -185,7 +184,7 @@ class Gateway:
             await self._confirm_response(request, changes, lead, proof, deadline)
             raise
         finally:
-            CURRENT.reset(before)
+            CURRENT_WRITES.reset(before)
         if lead or changes.basis is not None:
             await self._confirm_response(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
@@ -194,13 +193,22 @@ class Gateway:
         request.index = changes.index
         return response
 
-    def _track_changes(self, request: Request) -> Changes:
+    def _track_changes(self, request: Request) -> RequestWrites:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         lead, era = request.lead, self._log.era
-        return Changes(era, request=request.id, is_over=lambda: self._log.lead != lead) if lead else Changes(era)
+        return (
+            RequestWrites(era, request=request.id, is_over=lambda: self._log.lead != lead)
+            if lead
+            else RequestWrites(era)
+        )
 
     async def _confirm_response(
-        self, request: Request, changes: Changes, lead: int, proof: asyncio.Future[int | None] | None, deadline: float
+        self,
+        request: Request,
+        changes: RequestWrites,
+        lead: int,
+        proof: asyncio.Future[int | None] | None,
+        deadline: float,
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
@@ -228,27 +236,27 @@ class Gateway:
             proof = self._log.confirm(lead)
 
     async def _wait_for_index(self, index: int) -> None:
-        if not await self._log.until_applied(index, INDEX_SECONDS_MAX):
+        if not await self._log.until_applied(index, INDEX_TIMEOUT_SECONDS):
             raise PreconditionFailed("this node has not reached the index that was asked for")
 
     async def _obtain_read_index(self, deadline: float) -> int:
         while True:
             try:
                 return await self._log.read_index()
-            except ProposalRefused as error:
+            except ProposalRejected as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable(_CUT_OFF) from error
             await self._log.next_change(_PAUSE_SECONDS)
 
     # Forwarding
 
-    def _wants_active(self, request: Request, wanted: Wanted) -> bool:
+    def _wants_active(self, request: Request, wanted: RequiredIndex) -> bool:
         """Return whether to forward a request without trying it locally.
 
         Reads of paths that only the active node serves are detected by the pipeline, which has to resolve the path
         anyway.
         """
-        if request.operation in READS:
+        if request.operation in READ_OPERATIONS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
                 return True
             if self._log.is_stuck and self._where(request) is not Where.OWN:
@@ -257,7 +265,7 @@ class Gateway:
         return self._where(request) in _GOES
 
     async def _forward_request(self, request: Request) -> Response | None:
-        """Forward a request. Raises ForwardRefused if it had no effect, or CommitUnknown if the outcome is unknown."""
+        """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
         if request.unread is not None:
             request.data = await request.unread.pass_on()
         try:
@@ -271,20 +279,20 @@ class Gateway:
             return Response(raw=answer)
         self._traces.follow(request.id, lead)
         try:
-            answer, request.index = await self._asked({**REQUEST, LEAD: str(lead)}, payload)
+            answer, request.index = await self._asked({**REQUEST, TERM_FIELD: str(lead)}, payload)
             return Response(raw=answer)
-        except ForwardUnknown as error:
+        except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)
         finally:
             self._traces.forget(request.id)
 
-    async def _rebuild_lost_response(self, request: Request, lost: ForwardUnknown) -> Response | None:
+    async def _rebuild_lost_response(self, request: Request, lost: ForwardOutcomeUnknown) -> Response | None:
         """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
 
         Raises _NothingWritten if there are none, and CommitUnknown if the outcome is unknown or the response cannot be
         rebuilt.
         """
-        deadline = time.monotonic() + LEADER_SECONDS_MAX
+        deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
             while (found := self._traces.found(request.id)) is None:
                 if time.monotonic() >= deadline:
@@ -293,7 +301,7 @@ class Gateway:
             if not found:
                 raise _NothingWritten from lost
             request.written = found[-1].keys
-            response = await self._here(request, Wanted(), 0, time.monotonic() + LEADER_SECONDS_MAX)
+            response = await self._here(request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS)
         except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
             raise self._record_unknown_outcome() from error
         request.index = found[-1].entry
@@ -307,14 +315,14 @@ class Gateway:
         """Return the active node's response and the index of its last write. Raises CommitUnknown."""
         try:
             return await self._asked(header, payload)
-        except ForwardUnknown as error:
+        except ForwardOutcomeUnknown as error:
             raise self._record_unknown_outcome() from error
 
     async def _asked(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
-        reply = await self._forward(header, payload, FORWARD_SECONDS_MAX)
+        reply = await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS)
         self.forwarded += 1
         try:
-            return decode_answer(reply)
+            return unpack_response(reply)
         except WireInvalid as error:
             raise Unavailable("the active node's answer cannot be read") from error
 
@@ -324,14 +332,16 @@ class Gateway:
         return RedirectToActive(address) if address else Unavailable("no active Vault instance found")
 
 
-def _is_own_proof(request: Request, changes: Changes) -> bool:
+def _is_own_proof(request: Request, changes: RequestWrites) -> bool:
     """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
     return not changes.is_nothing or _is_node_local(request)
 
 
 def _is_read_only(request: Request) -> bool:
     """Return whether any node could have handled the request, so that it is safe to retry on another."""
-    return request.operation in READS or (request.declaration is not None and request.declaration.where is Where.ANY)
+    return request.operation in READ_OPERATIONS or (
+        request.declaration is not None and request.declaration.where is Where.ANY
+    )
 
 
 def _is_node_local(request: Request) -> bool:

@@ -13,37 +13,37 @@ from zlib import crc32
 
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed
 
-HEADER: Final = "X-Vault-Index"
-INCONSISTENT: Final = "X-Vault-Inconsistent"
+INDEX_HEADER: Final = "X-Vault-Index"
+INCONSISTENT_HEADER: Final = "X-Vault-Inconsistent"
 _CHARACTERS_MAX: Final = 512
 _DIGITS_MAX: Final = 19
 _PARTS: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RequiredIndex:
     """The index that a read requires. With `forwards`, the read is forwarded to the active node instead of waiting."""
 
     index: int = 0
     forwards: bool = False
 
 
-_NOTHING: Final = Wanted()
+_NOTHING: Final = RequiredIndex()
 
 
 @lru_cache(maxsize=1)
-def write_index(cluster_id: str, index: int) -> str:
+def format_index_header(cluster_id: str, index: int) -> str:
     """Return the header value for a write. Writes that were committed together share a value."""
     state = f"v1:{cluster_id}:{index}:0"
     return base64.b64encode(f"{state}:{crc32(state.encode()):08x}".encode()).decode()
 
 
-def wanted_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> Wanted:
+def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> RequiredIndex:
     """Parse the consistency headers of a request.
 
     Raises BadRequest for a value that Strongroom did not issue, and PreconditionFailed for one from another cluster.
     """
-    value = headers.get(HEADER)
+    value = headers.get(INDEX_HEADER)
     if value is None:
         return _NOTHING
     try:
@@ -52,9 +52,9 @@ def wanted_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> W
         version, cluster, index, _, *_more = (*state.split(":"), "")
         is_ours = version == "v1" and int(check, 16) == crc32(state.encode()) and text.count(":") == _PARTS - 1
     except ValueError as error:
-        raise BadRequest(f"{HEADER} is not a value that this server has given") from error
+        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has given") from error
     if not (is_ours and index.isdigit() and len(index) <= _DIGITS_MAX):
-        raise BadRequest(f"{HEADER} is not a value that this server has given")
+        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has given")
     if cluster != cluster_id():
-        raise PreconditionFailed(f"{HEADER} is of another cluster")
-    return Wanted(int(index), headers.get(INCONSISTENT) == "forward-active-node")
+        raise PreconditionFailed(f"{INDEX_HEADER} is of another cluster")
+    return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

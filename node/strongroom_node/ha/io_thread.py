@@ -8,7 +8,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 
-class Worker:
+class IOThread:
     """Runs calls one at a time. Call `close` when it is no longer needed."""
 
     def __init__(self, name: str) -> None:

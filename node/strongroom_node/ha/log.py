@@ -6,7 +6,7 @@ from typing import Protocol
 from strongroom_cluster.port import OrderedLog
 
 
-class Log(OrderedLog, Protocol):
+class GatewayLog(OrderedLog, Protocol):
     """The methods that the gateway needs in addition to `OrderedLog`."""
 
     @property

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Any, Final
 
-AGAIN_SECONDS: Final = 60.0
-KEPT_MAX: Final = 64
+REPEAT_INTERVAL_SECONDS: Final = 60.0
+TRACKED_LINES_MAX: Final = 64
 """Limit on the distinct lines tracked. Unauthenticated clients can cause lines with arbitrary node IDs."""
 
 
-class Repeats:
+class LogLimiter:
     """Logs an identical line at most once a minute, with the number of suppressed repeats as `unsaid`.
 
     `monotonic` returns monotonic seconds.
@@ -21,11 +21,11 @@ class Repeats:
     def tell(self, say: Callable[..., Any], event: str, **fields: object) -> None:
         """Log a line with `say`, unless an identical one was logged within the last minute."""
         line, moment = (event, *fields.items()), self._monotonic()
-        said, unsaid = self._lines.pop(line, (moment - AGAIN_SECONDS, 0))
-        if moment - said < AGAIN_SECONDS:
+        said, unsaid = self._lines.pop(line, (moment - REPEAT_INTERVAL_SECONDS, 0))
+        if moment - said < REPEAT_INTERVAL_SECONDS:
             self._lines[line] = (said, unsaid + 1)
             return
-        if len(self._lines) >= KEPT_MAX:
+        if len(self._lines) >= TRACKED_LINES_MAX:
             del self._lines[next(iter(self._lines))]
         self._lines[line] = (moment, 0)
         say(event, **fields, **({"unsaid": unsaid} if unsaid else {}))

@@ -6,17 +6,17 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.raft.log import RaftLog
-from strongroom_cluster.raft.membership import ChangeRefused, Members
-from strongroom_cluster.write_tracker import note_act
+from strongroom_cluster.raft.membership import Members, MembershipChangeRejected
+from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.ha.roster import Roster
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.errors import CommitUnknown, NotActive
 
 _log = structlog.get_logger("core.ha")
 
-Change = Callable[[Members], Members]
+MembershipChange = Callable[[Members], Members]
 
 
 class Membership:
@@ -48,7 +48,7 @@ class Membership:
         ]
         return {"index": self._log.members_index, "servers": servers, "format": members.format}
 
-    async def change(self, how: Change) -> None:
+    async def change(self, how: MembershipChange) -> None:
         """Change the membership and wait for the change to commit.
 
         Raises BadRequest for an invalid change, NotActive if this node is no longer leader, Unavailable if another
@@ -57,13 +57,13 @@ class Membership:
         async with self._one_at_a_time:
             try:
                 await self._log.change_members(how)
-                note_act()
-            except ChangeRefused as error:
+                record_side_effect()
+            except MembershipChangeRejected as error:
                 raise BadRequest(str(error)) from error
-            except ProposalUnknown as error:
-                note_act()
+            except ProposalOutcomeUnknown as error:
+                record_side_effect()
                 raise CommitUnknown("the members did not change in time") from error
-            except ProposalRefused as error:
+            except ProposalRejected as error:
                 if not self._log.is_active:
                     raise NotActive(str(error)) from error
                 raise Unavailable(f"the members cannot be changed now: {error}") from error

@@ -9,20 +9,20 @@ from typing import Final, Protocol
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 
 _log = structlog.get_logger("core.ha")
 
-SECONDS_MAX: Final = 1.0
+PROBE_TIMEOUT_SECONDS: Final = 1.0
 """How long a read may wait before the node is reported as failing: several times the duration of a failover."""
 
-PAUSE_SECONDS: Final = 0.5
+PROBE_INTERVAL_SECONDS: Final = 0.5
 """Interval between probes. A probe costs two small messages and runs without any client request."""
 
 _RETRY_SECONDS: Final = 0.05
 
 
-class Log(Protocol):
+class ProbedLog(Protocol):
     """The part of the replicated log that the probe uses."""
 
     @property
@@ -36,7 +36,7 @@ class Log(Protocol):
         ...
 
     async def read_index(self) -> int:
-        """Return an applied index that covers every write acknowledged so far. Raises ProposalRefused."""
+        """Return an applied index that covers every write acknowledged so far. Raises ProposalRejected."""
         ...
 
     async def next_change(self, seconds: float) -> None:
@@ -44,10 +44,10 @@ class Log(Protocol):
         ...
 
 
-class Readiness:
+class ReadinessProbe:
     """The probe. Call `run` while the node is unsealed, and read the result from `is_failing`."""
 
-    def __init__(self, log: Log) -> None:
+    def __init__(self, log: ProbedLog) -> None:
         self._log = log
         self._is_silent = False
 
@@ -64,7 +64,7 @@ class Readiness:
             try:
                 # If both are due, as after a stall of the event loop, the probe completes before this timeout fires. A
                 # stall is therefore not reported as a failure.
-                done, _ = await asyncio.wait([reading], timeout=SECONDS_MAX)
+                done, _ = await asyncio.wait([reading], timeout=PROBE_TIMEOUT_SECONDS)
                 if not done:
                     self._is_silent = True
                     _log.warning("reads cannot be answered, health says so", leader=self._log.leader or "")
@@ -73,14 +73,14 @@ class Readiness:
                     _log.info("reads are answered again", leader=self._log.leader or "")
             finally:
                 reading.cancel()
-            await asyncio.sleep(PAUSE_SECONDS)
+            await asyncio.sleep(PROBE_INTERVAL_SECONDS)
 
     async def _read(self) -> None:
         """Wait until a read index is available."""
         while True:
             try:
                 await self._log.read_index()
-            except ProposalRefused:
+            except ProposalRejected:
                 await self._log.next_change(_RETRY_SECONDS)
             else:
                 return

@@ -13,7 +13,12 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardedResponse,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
 from strongroom_cluster.port import ClusterStore
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import Unavailable
@@ -22,25 +27,28 @@ from strongroom_storage.errors import RootKeyInvalid, StorageError
 
 _log = structlog.get_logger("core.ha")
 
-HEIR: Final = {KIND: "next-root-key"}
+NEXT_ROOT_KEY: Final = {KIND: "next-root-key"}
 """Message kind: retain the enclosed next root key. The response is empty."""
 
-ASKED: Final = {KIND: "root-key"}
-"""Message kind: send the current root key to the requesting member as `HEIR`. The empty response follows that."""
+ROOT_KEY_REQUEST: Final = {KIND: "root-key"}
+"""Message kind: send the current root key to the requesting member as `NEXT_ROOT_KEY`.
 
-ROOT_KEYS: Final = frozenset({HEIR[KIND], ASKED[KIND]})
+The empty response follows that.
+"""
+
+ROOT_KEY_KINDS: Final = frozenset({NEXT_ROOT_KEY[KIND], ROOT_KEY_REQUEST[KIND]})
 """Both message kinds."""
 
-PEER_SECONDS_MAX: Final = 2.0
+PEER_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for one member. It either responds immediately or is unreachable."""
 
-SEARCH_SECONDS_MAX: Final = 30.0
+SEARCH_TIMEOUT_SECONDS: Final = 30.0
 """A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
 
 _PAUSE_SECONDS: Final = 0.25
 
 
-class Succession:
+class RootKeyDistributor:
     """One node's part in root key distribution. `lost` is called with a reason if it cannot obtain the current key."""
 
     def __init__(self, store: ClusterStore, lost: Callable[[str], None]) -> None:
@@ -59,7 +67,7 @@ class Succession:
         successor = self._barrier.keys.successor(root_key)
         having = {own}
         for node_id in members.addresses:
-            if node_id != own and await self._ask(node_id, HEIR, successor):
+            if node_id != own and await self._ask(node_id, NEXT_ROOT_KEY, successor):
                 having.add(node_id)
         if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
@@ -101,28 +109,28 @@ class Succession:
             if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
                 await self._fetch_root_key()
 
-    async def answer(self, request: Forwarded) -> Answer:
-        """Handle another member's root key message, whether or not this node is active. Raises ForwardRefused."""
+    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+        """Handle another member's root key message, whether or not this node is active. Raises ForwardRejected."""
         try:
-            if request.header.get(KIND) == HEIR[KIND]:
+            if request.header.get(KIND) == NEXT_ROOT_KEY[KIND]:
                 self._barrier.keys.inherit(request.payload)
                 self._heard = time.monotonic()
-            elif not await self._ask(request.peer, HEIR, self._barrier.keys.successor()):
-                raise ForwardRefused("this member does not take the root key at its address")
+            elif not await self._ask(request.peer, NEXT_ROOT_KEY, self._barrier.keys.successor()):
+                raise ForwardRejected("this member does not take the root key at its address")
         except StorageError as error:
-            raise ForwardRefused(str(error)) from error
-        return Answer({}, b"")
+            raise ForwardRejected(str(error)) from error
+        return ForwardedResponse({}, b"")
 
     async def _fetch_root_key(self) -> None:
         """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
         barrier, log, own = self._barrier, self._store.log, self._store.settings.node_id
         began = time.monotonic()
         while barrier.keys.is_behind:
-            if time.monotonic() - max(began, self._heard) > SEARCH_SECONDS_MAX:
+            if time.monotonic() - max(began, self._heard) > SEARCH_TIMEOUT_SECONDS:
                 self._lost("no member hands over the present root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
-                if node_id != own and await self._ask(node_id, ASKED, b""):
+                if node_id != own and await self._ask(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
             await asyncio.sleep(_PAUSE_SECONDS)
         _log.info("root key taken over from another member")
@@ -131,8 +139,8 @@ class Succession:
         """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:
-            answer = await self._store.peering.forward(node_id, address, header, payload, PEER_SECONDS_MAX)
-        except (ForwardRefused, ForwardUnknown) as error:
+            answer = await self._store.peering.forward(node_id, address, header, payload, PEER_TIMEOUT_SECONDS)
+        except (ForwardRejected, ForwardOutcomeUnknown) as error:
             _log.debug("member does not answer", node_id=node_id, reason=str(error))
             return False
         return "status" not in answer.header  # a first-release node responds with an HTTP status, as to a client

@@ -34,7 +34,7 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
     shows: str = ""
 
 
-def is_sound(record: NodeRecord) -> bool:
+def is_valid_record(record: NodeRecord) -> bool:
     """Return whether a reported record is safe to store: its strings are short and printable."""
     return all(
         len(text) <= TEXT_CHARACTERS_MAX and text.isprintable()
@@ -55,12 +55,12 @@ def decode_echo(payload: bytes) -> NodeRecord:
         told = msgpack.decode(payload, type=NodeRecord)
     except DecodeError as error:
         raise BadRequest("an echo cannot be read") from error
-    if not is_sound(told):
+    if not is_valid_record(told):
         raise BadRequest("an echo has what no node would tell")
     return told
 
 
-def shown(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dict[str, Any]:
+def format_node(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dict[str, Any]:
     """Format a node for `sys/ha-status`. `heard_at` is its last echo in Unix seconds, or None if unknown."""
     return {
         "hostname": record.hostname,
@@ -74,7 +74,7 @@ def shown(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dic
     }
 
 
-def shown_leader(record: NodeRecord, active_since: str, *, is_self: bool) -> dict[str, Any]:
+def format_leader(record: NodeRecord, active_since: str, *, is_self: bool) -> dict[str, Any]:
     """Format the active node for `sys/leader`. `record` is empty if the active node is unknown."""
     return {
         "ha_enabled": True,
@@ -87,7 +87,7 @@ def shown_leader(record: NodeRecord, active_since: str, *, is_self: bool) -> dic
     }
 
 
-def own_record(api_address: str, cluster_address: str, version: str) -> NodeRecord:
+def build_own_record(api_address: str, cluster_address: str, version: str) -> NodeRecord:
     """Build the record that this node reports."""
     return NodeRecord(
         api_address=api_address, cluster_address=cluster_address, hostname=platform.node(), version=version

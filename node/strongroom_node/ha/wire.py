@@ -10,7 +10,7 @@ import msgspec
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import PAYLOAD_BYTES_MAX
-from strongroom_cluster.forwarding.outcome import Answer as Reply
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.sdk.request import WRITES, Call, DeferredBody, Operation, Request, is_object
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -38,14 +38,14 @@ class WireInvalid(Exception):
     """
 
 
-class _Sent(Call, array_like=True):
+class _WireRequest(Call, array_like=True):
     """The wire form of a request."""
 
     data: dict[str, Any] | None = None  # type: ignore[assignment]  # None if the body has the fields
     headers: list[tuple[str, str]] = msgspec.field(default_factory=list)  # type: ignore[assignment]  # names may repeat
 
 
-_decode: Final = msgspec.msgpack.Decoder(_Sent).decode
+_decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
 _SHORTEST: Final = b"\x9f"
 """The msgpack header of a 15-element array, the field count of the first release. Longer arrays have a greater one."""
 
@@ -56,7 +56,7 @@ def encode_request(request: Request) -> bytes:
     CREATE is sent as UPDATE, because the node that writes decides between them. If a write's body is a JSON object, its
     fields are not sent separately, and the receiver decodes the body. The same applies to a body without fields.
     """
-    sent = _Sent(*[getattr(request, name) for name in _Sent.__struct_fields__])
+    sent = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
     if request.operation is Operation.CREATE:
         sent.operation = Operation.UPDATE
     if _is_in_body(request):
@@ -97,16 +97,16 @@ def decode_request(data: bytes, leave: Callable[[bytes, str], DeferredBody] | No
     return request
 
 
-def encode_answer(answer: EncodedResponse, index: int = 0) -> Reply:
+def pack_response(answer: EncodedResponse, index: int = 0) -> ForwardedResponse:
     """Encode a response for another node or process. `index` is that of the request's last write, or 0 for none."""
     header = {"status": str(answer.status), "type": answer.content_type, **(answer.headers or {})}
     if index:
         header["index"] = str(index)
-    return Reply(header, answer.body)
+    return ForwardedResponse(header, answer.body)
 
 
-def decode_answer(reply: Reply) -> tuple[EncodedResponse, int]:
-    """Decode the output of `encode_answer` into the response and the index. Raises WireInvalid."""
+def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
+    """Decode the output of `pack_response` into the response and the index. Raises WireInvalid."""
     headers = dict(reply.header)
     status, content_type, index = headers.pop("status", ""), headers.pop("type", ""), headers.pop("index", "0")
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
@@ -114,7 +114,7 @@ def decode_answer(reply: Reply) -> tuple[EncodedResponse, int]:
     return EncodedResponse(int(status), reply.payload, content_type, headers or None), int(index)
 
 
-def as_ceremony(data: bytes) -> bytes | None:
+def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
     """Convert an encoded ceremony step to the first release's format. Return None for any other request.
 
     An active node of that release does not treat ceremony steps as requests. It expects a method, a path and the

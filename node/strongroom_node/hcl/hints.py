@@ -19,7 +19,7 @@ _OF_JSON: Final = dict.fromkeys("/#", "JSON has no comments")
 _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 
 
-def hint_at(text: str, at: int, *, is_json: bool) -> str:
+def find_syntax_hint(text: str, at: int, *, is_json: bool) -> str:
     """Return a hint about the character or word at an offset, or an empty string if there is none."""
     char = text[at : at + 1]
     if found := _WORD.match(text, at):

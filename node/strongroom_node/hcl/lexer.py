@@ -8,7 +8,7 @@ everything else, including errors, takes a slower path.
 import re
 from typing import Final, Literal
 
-from strongroom_node.hcl.hints import hint_at
+from strongroom_node.hcl.hints import find_syntax_hint
 from strongroom_node.hcl.quoted import EscapeInvalid, decode_heredoc, decode_json_string, decode_string
 from strongroom_node.hcl.tree import HCLError, Limits, Source
 
@@ -105,7 +105,9 @@ class Lexer:
 
     def misplaced(self, reason: str) -> HCLError:
         """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
-        return HCLError(self.source.position(self.at), reason, hint_at(self._text, self.at, is_json=self._is_json))
+        return HCLError(
+            self.source.position(self.at), reason, find_syntax_hint(self._text, self.at, is_json=self._is_json)
+        )
 
     def _scan_slow_path(self) -> TokenType:
         """Scan a token that the fast pattern did not match."""

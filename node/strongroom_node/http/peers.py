@@ -4,13 +4,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardedResponse,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.core.cluster.interface import Peers
-from strongroom_node.ha.cluster import FOR_ALL
-from strongroom_node.ha.gateway import KIND, LEAD
-from strongroom_node.ha.wire import WireInvalid, decode_request, encode_answer
+from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
+from strongroom_node.ha.gateway import KIND, TERM_FIELD
+from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
@@ -42,49 +46,49 @@ class PeerRequests:
     def __init__(self, core: "Core") -> None:
         self._core = core
 
-    async def __call__(self, forwarded: Forwarded) -> Reply:
+    async def __call__(self, forwarded: ForwardedRequest) -> ForwardedResponse:
         """Handle a forwarded message.
 
-        Raises ForwardRefused if this node is not active and did nothing. Raises ForwardUnknown if the outcome is
-        unknown here and the forwarding node can find it in the log.
+        Raises ForwardRejected if this node is not active and did nothing. Raises ForwardOutcomeUnknown if the outcome
+        is unknown here and the forwarding node can find it in the log.
         """
         core = self._core
         peers, gateway = core.cluster.peers, core.cluster.gateway
         if peers is None or gateway is None:
-            raise ForwardRefused("this node has no cluster")
-        if forwarded.header.get(KIND) in FOR_ALL:
+            raise ForwardRejected("this node has no cluster")
+        if forwarded.header.get(KIND) in KINDS_FOR_ALL_MEMBERS:
             return await peers.answer(forwarded)
         if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
             keeper = core.keeper
             return await seal_peers.handle_peer_request(forwarded, keeper.custody, keeper.staged, gateway.fresh)
         if not core.is_active:
-            raise ForwardRefused("this node is not active")
+            raise ForwardRejected("this node is not active")
         index = 0
         try:
             if forwarded.header.get(KIND) == "request":
                 request = decode_request(forwarded.payload, defer_forwarded_body)
-                request.lead = _parse_term(forwarded.header.get(LEAD, "0"), request.id)
+                request.lead = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
                 answer = await self._handle_request(request)
                 index = request.index
             else:
                 answer = await self._handle_internal(peers, forwarded)
-        except (ForwardRefused, ForwardUnknown):
+        except (ForwardRejected, ForwardOutcomeUnknown):
             raise
         except WireInvalid as error:
             answer = build_exception_response(BadRequest(str(error)))
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             answer = build_exception_response(error)
-        return encode_answer(answer, index)
+        return pack_response(answer, index)
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
             return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
         except CommitUnknown as error:
             if request.lead:
-                raise ForwardUnknown(str(error)) from error
+                raise ForwardOutcomeUnknown(str(error)) from error
             raise
 
-    async def _handle_internal(self, peers: Peers, forwarded: Forwarded) -> EncodedResponse:
+    async def _handle_internal(self, peers: Peers, forwarded: ForwardedRequest) -> EncodedResponse:
         match forwarded.header.get(KIND):
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)

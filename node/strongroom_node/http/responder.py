@@ -5,9 +5,8 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.parts import Parts
-from strongroom_node.ha.gateway import Run
-from strongroom_node.ha.index_header import HEADER as INDEX_HEADER
-from strongroom_node.ha.index_header import write_index
+from strongroom_node.ha.gateway import RequestRunner
+from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
 from strongroom_node.http import local
 from strongroom_node.http.cors import CORSDecision, evaluate_cors
 from strongroom_node.http.decode import build_request, split_target
@@ -38,7 +37,7 @@ class Responder(ABC):
     Each kind of node process has its own subclass, which decides where the local endpoints are served.
     """
 
-    def __init__(self, handle: Run, parts: Parts, settings: ListenerSettings) -> None:
+    def __init__(self, handle: RequestRunner, parts: Parts, settings: ListenerSettings) -> None:
         """Create a responder that passes API requests to `handle`."""
         self.handle = handle
         self.parts = parts
@@ -147,7 +146,7 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return build_exception_response(error, request.id, target)
         if request.index:
-            return answer.adding({INDEX_HEADER: write_index(self.parts.settings.cluster_id(), request.index)})
+            return answer.adding({INDEX_HEADER: format_index_header(self.parts.settings.cluster_id(), request.index)})
         return answer
 
 

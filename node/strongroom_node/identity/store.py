@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from strongroom_cluster.write_tracker import stand
+from strongroom_cluster.write_tracker import wait_for_seen_writes
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
@@ -134,7 +134,9 @@ class IdentityStore:
             entity = self._record_login(tx, mount, alias_name, spelling, wanted, custom_metadata)
             groups.set_external(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
-            await stand()  # a concurrent login wrote the same data; wait until it is applied and readable
+            await (
+                wait_for_seen_writes()
+            )  # a concurrent login wrote the same data; wait until it is applied and readable
         return entity.id
 
     async def follow_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:

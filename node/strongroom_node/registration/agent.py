@@ -10,10 +10,10 @@ import msgspec
 
 from strongroom_node.sdk import web
 
-ANSWER_SECONDS_MAX: Final = 5.0
+REQUEST_TIMEOUT_SECONDS: Final = 5.0
 
 
-class AgentFailed(Exception):
+class ConsulRequestFailed(Exception):
     """The agent is unreachable or rejected a request. The message has no secrets; `status` is 0 without a response."""
 
     def __init__(self, message: str, status: int = 0) -> None:
@@ -22,7 +22,7 @@ class AgentFailed(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Agent:
+class ConsulAgent:
     """The agent's address and credentials. `token_file` is read for each request, so the token can be rotated."""
 
     base: str
@@ -32,12 +32,12 @@ class Agent:
     unix_socket: str = ""
 
     async def put(self, path: str, body: object = None) -> bytes:
-        """Send a PUT and return the response body. Raises AgentFailed."""
-        return await self._ask("PUT", path, b"" if body is None else msgspec.json.encode(body), ANSWER_SECONDS_MAX)
+        """Send a PUT and return the response body. Raises ConsulRequestFailed."""
+        return await self._ask("PUT", path, b"" if body is None else msgspec.json.encode(body), REQUEST_TIMEOUT_SECONDS)
 
     async def get(self, path: str, seconds: float = 0.0) -> bytes:
-        """Send a GET and return the response body. `seconds` extends the timeout. Raises AgentFailed."""
-        return await self._ask("GET", path, None, ANSWER_SECONDS_MAX + seconds)
+        """Send a GET and return the response body. `seconds` extends the timeout. Raises ConsulRequestFailed."""
+        return await self._ask("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)
 
     async def _ask(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
         token, address = self.token or self._read_token(), self.unix_socket or self.base
@@ -48,20 +48,22 @@ class Agent:
                 method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
             )
         except web.WebFailed as error:
-            raise AgentFailed(f"{address} does not answer: {error}") from error
+            raise ConsulRequestFailed(f"{address} does not answer: {error}") from error
         if answer.status != 200:
             reason = answer.body[:200].decode(errors="replace").strip()
-            raise AgentFailed(f"{address} answers with status {answer.status}: {reason}", answer.status)
+            raise ConsulRequestFailed(f"{address} answers with status {answer.status}: {reason}", answer.status)
         return answer.body
 
     def _read_token(self) -> str:
         try:
             return Path(self.token_file).read_text("ascii", "replace").strip() if self.token_file else ""
         except OSError as error:
-            raise AgentFailed(f"cannot read CONSUL_HTTP_TOKEN_FILE {self.token_file}: {error.strerror}") from error
+            raise ConsulRequestFailed(
+                f"cannot read CONSUL_HTTP_TOKEN_FILE {self.token_file}: {error.strerror}"
+            ) from error
 
 
-def find_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> Agent:
+def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ConsulAgent:
     """Return the agent of a stanza. `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN` override it. Raises ValueError."""
     address = environ.get("CONSUL_HTTP_ADDR") or settings.get("address") or "127.0.0.1:8500"
     token = environ.get("CONSUL_HTTP_TOKEN") or settings.get("token") or ""
@@ -69,11 +71,13 @@ def find_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> Agent
     if address.startswith("unix://"):
         if address == "unix://":
             raise ValueError("address unix:// names no socket")
-        return Agent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
+        return ConsulAgent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
     has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
     scheme = "https" if has_tls else settings.get("scheme") or "http"
     base = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
-    return Agent(base, token, _build_tls_context(settings, environ) if base.startswith("https:") else None, token_file)
+    return ConsulAgent(
+        base, token, _build_tls_context(settings, environ) if base.startswith("https:") else None, token_file
+    )
 
 
 def _build_tls_context(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ssl.SSLContext:

@@ -7,19 +7,21 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote
 
-from strongroom_node.registration.agent import Agent, AgentFailed, find_agent
-from strongroom_node.registration.registry import Place, PublishFailed, State
+from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed, create_consul_agent
+from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
 
-CHECK_SECONDS: Final = 5.0
+CHECK_TTL_SECONDS: Final = 5.0
 """TTL of the check, as Vault's default. Without a renewal it turns critical, which marks the node as down."""
 
-CHECK_SECONDS_MIN: Final = 1.0
+CHECK_TTL_SECONDS_MIN: Final = 1.0
 
 
 class ConsulRegistration:
     """Registers the service when its tags change, and renews its check."""
 
-    def __init__(self, agent: Agent, service: dict[str, Any], tags: tuple[str, ...], check_seconds: float) -> None:
+    def __init__(
+        self, agent: ConsulAgent, service: dict[str, Any], tags: tuple[str, ...], check_seconds: float
+    ) -> None:
         """Initialize the registration. `service` is the registration body, without tags and check."""
         self.renew_seconds = check_seconds / 3  # two renewals may be lost
         self._agent = agent
@@ -29,7 +31,7 @@ class ConsulRegistration:
         self._check = f"{service['ID']}:vault-sealed-check"
         self._registered: list[str] | None = None
 
-    async def publish(self, state: State) -> None:
+    async def publish(self, state: ServiceState) -> None:
         """Register the service if its tags changed, and update its check. Raises PublishFailed."""
         tags = [*self._tags, "active" if state.is_active else "standby"]
         if state.is_initialized:
@@ -42,7 +44,7 @@ class ConsulRegistration:
                 await self._agent.put("agent/service/register?replace-existing-checks=true", body)
                 self._registered = tags
             await self._agent.put(f"agent/check/update/{quote(self._check)}", {"Status": status, "Output": output})
-        except AgentFailed as error:
+        except ConsulRequestFailed as error:
             self._registered = None  # a restarted agent may have lost the registration
             raise PublishFailed(str(error)) from error
 
@@ -50,11 +52,11 @@ class ConsulRegistration:
         """Deregister the service. Raises PublishFailed."""
         try:
             await self._agent.put(f"agent/service/deregister/{quote(self._service['ID'])}")
-        except AgentFailed as error:
+        except ConsulRequestFailed as error:
             raise PublishFailed(str(error)) from error
 
 
-def make(settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) -> ConsulRegistration:
+def make(settings: Mapping[str, Any], place: ServiceEndpoint, environ: Mapping[str, str]) -> ConsulRegistration:
     """Create the registration from its stanza. Raises ValueError."""
     name = settings.get("service") or "vault"
     service = {
@@ -64,7 +66,7 @@ def make(settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) 
         "Port": place.port,
         "Meta": {**settings.get("service_meta", {}), "version": place.version},
     }
-    check_seconds = max(settings.get("check_timeout") or CHECK_SECONDS, CHECK_SECONDS_MIN)
+    check_seconds = max(settings.get("check_timeout") or CHECK_TTL_SECONDS, CHECK_TTL_SECONDS_MIN)
     return ConsulRegistration(
-        find_agent(settings, environ), service, tuple(settings.get("service_tags", ())), check_seconds
+        create_consul_agent(settings, environ), service, tuple(settings.get("service_tags", ())), check_seconds
     )

@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.registration.registry import Place, PublishFailed, State
+from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
 from strongroom_node.sdk import web
 
-POD_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-RENEW_SECONDS: Final = 60.0
+SERVICE_ACCOUNT_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+RENEW_INTERVAL_SECONDS: Final = 60.0
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
 _NOT_IN_LABEL: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
@@ -23,14 +23,14 @@ _NOT_IN_LABEL: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 class KubernetesRegistration:
     """Patches the pod's labels. The service account token is read for each request, because Kubernetes rotates it."""
 
-    renew_seconds = RENEW_SECONDS
+    renew_seconds = RENEW_INTERVAL_SECONDS
 
     def __init__(self, base: str, path: str, version: str, folder: Path) -> None:
         self._url = base + path
         self._version = _NOT_IN_LABEL.sub("-", version)[:63].strip("-._")
         self._folder = folder
 
-    async def publish(self, state: State) -> None:
+    async def publish(self, state: ServiceState) -> None:
         """Set the pod's labels to the node's state. Raises PublishFailed."""
         await self._patch_labels(
             {
@@ -68,7 +68,10 @@ class KubernetesRegistration:
 
 
 def make(
-    settings: Mapping[str, Any], place: Place, environ: Mapping[str, str], folder: Path = POD_FOLDER
+    settings: Mapping[str, Any],
+    place: ServiceEndpoint,
+    environ: Mapping[str, str],
+    folder: Path = SERVICE_ACCOUNT_DIRECTORY,
 ) -> KubernetesRegistration:
     """Create the registration from its stanza. Environment variables, as the chart sets them, take precedence.
 

@@ -13,21 +13,21 @@ from urllib.parse import quote
 import msgspec
 import structlog
 
-from strongroom_node.registration.agent import Agent, AgentFailed
+from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed
 
-SESSION_SECONDS: Final = 15.0
-"""The session TTL, as Vault's default. Consul's minimum is `SESSION_SECONDS_MIN`."""
+SESSION_TTL_SECONDS: Final = 15.0
+"""The session TTL, as Vault's default. Consul's minimum is `SESSION_TTL_SECONDS_MIN`."""
 
-SESSION_SECONDS_MIN: Final = 10.0
-LOOK_SECONDS: Final = 0.1
+SESSION_TTL_SECONDS_MIN: Final = 10.0
+POLL_INTERVAL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 1.0
-LEAD_SECONDS_MAX: Final = 10.0
+LEADERSHIP_TIMEOUT_SECONDS: Final = 10.0
 """A holder that is not the leader by then releases the lock; it may be unable to reach the log."""
 
-STOP_SECONDS_MAX: Final = 2.0
+STOP_TIMEOUT_SECONDS: Final = 2.0
 """An unreachable agent must not delay shutdown. The session then expires on its own."""
 
-STAND_BACK_SECONDS: Final = 3.0
+REACQUIRE_DELAY_SECONDS: Final = 3.0
 """Delay after releasing the lock, so that another node can acquire it."""
 
 LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
@@ -47,24 +47,29 @@ class _Key(msgspec.Struct, rename={"index": "ModifyIndex", "session": "Session"}
     session: str = ""
 
 
-def gives_up(held_seconds: float, *, has_led: bool, is_leading: bool) -> bool:
+def should_release_lock(held_seconds: float, *, has_led: bool, is_leading: bool) -> bool:
     """Return whether the holder should release the lock, because it lost leadership or did not gain it in time."""
-    return not is_leading and (has_led or held_seconds > LEAD_SECONDS_MAX)
+    return not is_leading and (has_led or held_seconds > LEADERSHIP_TIMEOUT_SECONDS)
 
 
 def _decode_response(answer: bytes, kind: type[T]) -> T:
-    """Decode a response. Raises AgentFailed if it is not from Consul, such as a proxy's error page."""
+    """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(answer, type=kind)
     except msgspec.DecodeError as error:
-        raise AgentFailed("the answer is none of Consul's") from error
+        raise ConsulRequestFailed("the answer is none of Consul's") from error
 
 
 class ConsulLock:
     """A Consul lock that one node holds at a time. The node competes for it between `start` and `stop`."""
 
     def __init__(
-        self, agent: Agent, key: str, holder: str, is_leading: Callable[[], bool], seconds: float = SESSION_SECONDS
+        self,
+        agent: ConsulAgent,
+        key: str,
+        holder: str,
+        is_leading: Callable[[], bool],
+        seconds: float = SESSION_TTL_SECONDS,
     ) -> None:
         """Initialize the lock. `holder` is stored in the key for operators to see; `seconds` is the session TTL."""
         self.is_held = False
@@ -86,7 +91,7 @@ class ConsulLock:
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
-            await asyncio.wait([task], timeout=STOP_SECONDS_MAX)
+            await asyncio.wait([task], timeout=STOP_TIMEOUT_SECONDS)
 
     async def _run(self) -> None:
         is_failing = False
@@ -95,7 +100,7 @@ class ConsulLock:
                 try:
                     await self._turn()
                     is_failing = False
-                except AgentFailed as error:
+                except ConsulRequestFailed as error:
                     self.is_held = False
                     if (
                         error.status
@@ -109,7 +114,10 @@ class ConsulLock:
             await self._destroy_session()
 
     async def _turn(self) -> None:
-        """Acquire the lock and hold it while it is useful, or else wait for it to change. Raises AgentFailed."""
+        """Acquire the lock and hold it while it is useful, or else wait for it to change.
+
+        Raises ConsulRequestFailed.
+        """
         if not self._session:
             wanted = {"Name": "strongroom", "TTL": f"{self._seconds:g}s", "LockDelay": "1ms", "Behavior": "release"}
             self._session = _decode_response(await self._agent.put("session/create", wanted), _Session).id
@@ -128,7 +136,7 @@ class ConsulLock:
             seconds = self._seconds / 3
             await self._agent.get(f"{self._key}?index={found.index}&wait={seconds:g}s", seconds)
         else:
-            await asyncio.sleep(LOOK_SECONDS)  # the lock delay after an expired session
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)  # the lock delay after an expired session
         await self._renew_session()
 
     async def _hold_lock(self) -> None:
@@ -136,24 +144,24 @@ class ConsulLock:
         began = renewed = clock()
         has_led, self.is_held = False, True
         _log.info("lock in consul taken")
-        while not gives_up(clock() - began, has_led=has_led, is_leading=self._is_leading()):
+        while not should_release_lock(clock() - began, has_led=has_led, is_leading=self._is_leading()):
             has_led = has_led or self._is_leading()
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
             if clock() - renewed >= self._seconds / 3:
                 await self._renew_session()
                 renewed = clock()
         self.is_held = False
         await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
         _log.info("lock in consul given up")
-        await asyncio.sleep(STAND_BACK_SECONDS)
+        await asyncio.sleep(REACQUIRE_DELAY_SECONDS)
 
     async def _renew_session(self) -> None:
-        """Renew the session. Raises AgentFailed, also if the session has expired."""
+        """Renew the session. Raises ConsulRequestFailed, also if the session has expired."""
         await self._agent.put(f"session/renew/{self._session}")
 
     async def _destroy_session(self) -> None:
         self.is_held = False
         session, self._session = self._session, ""
         if session:
-            with suppress(AgentFailed):
+            with suppress(ConsulRequestFailed):
                 await self._agent.put(f"session/destroy/{session}")

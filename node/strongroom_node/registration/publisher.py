@@ -8,27 +8,27 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.registration.registry import PublishFailed, Registration, State
+from strongroom_node.registration.registry import PublishFailed, ServiceRegistration, ServiceState
 
-LOOK_SECONDS: Final = 0.25
+POLL_INTERVAL_SECONDS: Final = 0.25
 """Poll interval for state changes. A new active node should be discoverable as soon as it can serve."""
 
 RETRY_SECONDS: Final = 2.0
-WITHDRAW_SECONDS: Final = 3.0
+DEREGISTER_TIMEOUT_SECONDS: Final = 3.0
 """Timeout for deregistration, so that it cannot block shutdown."""
 
 _log = structlog.get_logger("server")
 
 
-class Publishing:
+class StatePublisher:
     """Publishes the state to one registration on every change, and periodically."""
 
-    def __init__(self, kind: str, registration: Registration, read: Callable[[], State]) -> None:
+    def __init__(self, kind: str, registration: ServiceRegistration, read: Callable[[], ServiceState]) -> None:
         """Initialize the publisher. `read` returns the node's current state."""
         self._kind = kind
         self._registration = registration
         self._read = read
-        self._published: State | None = None
+        self._published: ServiceState | None = None
         self._is_failing = False
 
     async def run(self) -> None:
@@ -41,13 +41,13 @@ class Publishing:
                     pause = self._registration.renew_seconds if await self._publish(state) else RETRY_SECONDS
                     due = time.monotonic() + pause
                     self._published = state
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_INTERVAL_SECONDS)
         finally:
             with suppress(PublishFailed, TimeoutError):
-                async with asyncio.timeout(WITHDRAW_SECONDS):
+                async with asyncio.timeout(DEREGISTER_TIMEOUT_SECONDS):
                     await self._registration.withdraw()
 
-    async def _publish(self, state: State) -> bool:
+    async def _publish(self, state: ServiceState) -> bool:
         """Publish the state and return whether that succeeded. Only the first of consecutive failures is logged."""
         try:
             await self._registration.publish(state)

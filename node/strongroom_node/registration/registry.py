@@ -12,7 +12,7 @@ BUILTIN: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class ServiceState:
     """A node's current state."""
 
     is_active: bool = False
@@ -21,7 +21,7 @@ class State:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ServiceEndpoint:
     """The address at which clients reach this node, and its version."""
 
     host: str
@@ -33,13 +33,13 @@ class PublishFailed(Exception):
     """Publishing the state failed. The message gives the reason and contains no secrets."""
 
 
-class Registration(Protocol):
+class ServiceRegistration(Protocol):
     """A service discovery system to which a node publishes its state."""
 
     renew_seconds: float
     """Interval for republishing an unchanged state."""
 
-    async def publish(self, state: State) -> None:
+    async def publish(self, state: ServiceState) -> None:
         """Publish the node's state. Raises PublishFailed."""
         ...
 
@@ -48,7 +48,9 @@ class Registration(Protocol):
         ...
 
 
-def make_registration(kind: str, settings: Mapping[str, Any], place: Place, environ: Mapping[str, str]) -> Registration:
+def create_registration(
+    kind: str, settings: Mapping[str, Any], place: ServiceEndpoint, environ: Mapping[str, str]
+) -> ServiceRegistration:
     """Create a registration from its stanza. Raises ValueError for invalid settings."""
-    made: Registration = import_module(BUILTIN[kind]).make(settings, place, environ)
+    made: ServiceRegistration = import_module(BUILTIN[kind]).make(settings, place, environ)
     return made

@@ -8,7 +8,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import SealHealth
-from strongroom_storage.seal.wrapped import DATA_KEY_BYTES, WrappedKey, open_wrapped, seal_wrapped, wrapped_key
+from strongroom_storage.seal.wrapped import DATA_KEY_BYTES, WrappedKey, open_wrapped, read_wrapped_key, seal_wrapped
 
 _PROBE: Final = b"is this seal healthy?"
 
@@ -50,12 +50,12 @@ class KMSSeal:
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Decrypt a blob. Raises UnwrapFailed, SealUnavailable or SealRefused."""
-        with SecretBytes(await self._service.decrypt(wrapped_key(blob))) as data_key:
+        with SecretBytes(await self._service.decrypt(read_wrapped_key(blob))) as data_key:
             return SecretBytes(open_wrapped(data_key.reveal(), blob))
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether the service's current key wrapped the blob; True while that key is still unknown."""
-        return not self._current_id or self._is_same_key(self._current_id, wrapped_key(blob).key_id)
+        return not self._current_id or self._is_same_key(self._current_id, read_wrapped_key(blob).key_id)
 
     async def health(self) -> SealHealth:
         """Check the KMS by wrapping and unwrapping a test value."""

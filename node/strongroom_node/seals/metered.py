@@ -7,14 +7,14 @@ from contextlib import contextmanager
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.protocol import Seal, SealHealth
 
-Count = Callable[[str, float, bool], None]
+CallRecorder = Callable[[str, float, bool], None]
 """Receives `encrypt` or `decrypt`, the duration in seconds, and whether the call failed."""
 
 
-class CountedSeal:
+class MeteredSeal:
     """Delegates to another seal, counting and timing its `wrap` and `unwrap` calls."""
 
-    def __init__(self, seal: Seal, count: Count, clock: Callable[[], float] = time.perf_counter) -> None:
+    def __init__(self, seal: Seal, count: CallRecorder, clock: Callable[[], float] = time.perf_counter) -> None:
         self._seal = seal
         self._count = count
         self._clock = clock

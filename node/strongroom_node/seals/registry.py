@@ -18,7 +18,7 @@ BUILTIN: Final = {
     "transit": "strongroom_node.seals.transit",
 }
 
-NOT_YET: Final = frozenset({"alicloudkms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"})
+UNSUPPORTED_TYPES: Final = frozenset({"alicloudkms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"})
 """Seal types of Vault and OpenBao that this version does not support."""
 
 
@@ -39,7 +39,7 @@ def find_seal(kind: str) -> SealType:
     else:
         points = entry_points(group=ENTRY_POINT_GROUP, name=kind)
         if not points:
-            reason = "is not supported by this version yet" if kind in NOT_YET else "is unknown"
+            reason = "is not supported by this version yet" if kind in UNSUPPORTED_TYPES else "is unknown"
             raise SealConfigInvalid(f"seal type {kind!r} {reason}; available: {', '.join(sorted(BUILTIN))}")
         declared = next(iter(points)).load()
     if not isinstance(declared, SealType):
@@ -47,6 +47,6 @@ def find_seal(kind: str) -> SealType:
     return declared
 
 
-def make_seal(kind: str = "shamir", settings: Mapping[str, Any] | None = None) -> Seal:
+def create_seal(kind: str = "shamir", settings: Mapping[str, Any] | None = None) -> Seal:
     """Create the configured seal; the default is Shamir. Raises SealConfigInvalid."""
     return find_seal(kind).make(dict(settings or {}))

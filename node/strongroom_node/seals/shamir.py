@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from strongroom_node.seals.registry import SealType
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.seal.envelope import envelope_key_id, open_envelope, seal_envelope
+from strongroom_storage.seal.envelope import open_envelope, read_envelope_key_id, seal_envelope
 from strongroom_storage.seal.errors import SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
@@ -38,7 +38,7 @@ class ShamirSeal:
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether a Shamir seal wrapped the blob; there is only one key at a time."""
-        return envelope_key_id(blob) == KEY_ID
+        return read_envelope_key_id(blob) == KEY_ID
 
     async def health(self) -> SealHealth:
         """Report healthy: this seal has no external dependency."""
@@ -57,9 +57,9 @@ class ShamirSeal:
         return f"<ShamirSeal {'without' if self._key is None else 'with'} key>"
 
 
-def make(_settings: Mapping[str, Any]) -> ShamirSeal:
+def create_seal(_settings: Mapping[str, Any]) -> ShamirSeal:
     """Create the seal. Its stanza has no settings."""
     return ShamirSeal()
 
 
-SEAL: Final = SealType("shamir", "Operators bring the shares of the unseal key.", make)
+SEAL: Final = SealType("shamir", "Operators bring the shares of the unseal key.", create_seal)

@@ -11,7 +11,7 @@ _FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
 
 
 @dataclass(frozen=True, slots=True)
-class Stanza:
+class SealStanza:
     """The settings of one seal."""
 
     kind: str

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from strongroom_node.seals.registry import SealType
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.seal.envelope import envelope_key_id, open_envelope, seal_envelope
+from strongroom_storage.seal.envelope import open_envelope, read_envelope_key_id, seal_envelope
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
@@ -35,7 +35,7 @@ class StaticSeal:
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Decrypt a blob with the current or the previous key. Raises UnwrapFailed."""
-        key_id = envelope_key_id(blob)
+        key_id = read_envelope_key_id(blob)
         key = self._keys.get(key_id)
         if key is None:
             raise UnwrapFailed(f"the stored key was wrapped with {key_id!r}, which is neither current nor previous key")
@@ -43,7 +43,7 @@ class StaticSeal:
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether the current key wrapped the blob."""
-        return envelope_key_id(blob) == self._current_id
+        return read_envelope_key_id(blob) == self._current_id
 
     async def health(self) -> SealHealth:
         """Report healthy: the key is in memory."""
@@ -81,9 +81,9 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
     return SecretBytes(key)
 
 
-def make(settings: Mapping[str, Any]) -> StaticSeal:
+def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
     """Create the seal from its stanza. Raises SealConfigInvalid."""
-    stanza = Stanza("static", settings)
+    stanza = SealStanza("static", settings)
     current_id = stanza.required("current_key_id")
     keys = {current_id: read_key("current_key", stanza.required("current_key"))}
     previous_id, previous = stanza.text("previous_key_id"), stanza.text("previous_key")
@@ -136,4 +136,4 @@ def _decode_key(raw: bytes) -> bytes | None:
     return key if len(key) == KEY_BYTES else None
 
 
-SEAL: Final = SealType("static", "A configured key opens the barrier by itself.", make)
+SEAL: Final = SealType("static", "A configured key opens the barrier by itself.", create_seal)

@@ -13,13 +13,13 @@ SHUTDOWN: Final = "==> Vault shutdown triggered"
 _TITLE_COLUMNS: Final = 24
 
 
-def configuration_text(rows: Mapping[str, str]) -> str:
+def format_configuration(rows: Mapping[str, str]) -> str:
     """Format the configuration block, sorted, with right-aligned titles."""
     lines = [f"{title:>{_TITLE_COLUMNS}}: {value}" for title, value in sorted(rows.items())]
     return "\n".join(["==> Vault server configuration:", "", *lines, ""])
 
 
-def configuration_rows(
+def build_configuration_rows(
     config: ServerConfig, environment_names: list[str], python_version: str, *, is_locked: bool
 ) -> dict[str, str]:
     """Return the rows of the configuration block. Environment variables appear by name only: values may be secret."""
@@ -35,23 +35,23 @@ def configuration_rows(
         "Version": f"Vault v{PRODUCT_VERSION}",
     }
     for number, listener in enumerate(config.listeners, 1):
-        rows[f"Listener {number}"] = listener_text(listener, config.default_max_request_duration)
+        rows[f"Listener {number}"] = format_listener(listener, config.default_max_request_duration)
     return rows
 
 
-def listener_text(listener: ListenerConfig, default_seconds: float) -> str:
+def format_listener(listener: ListenerConfig, default_seconds: float) -> str:
     """Describe a listener on one line."""
     shown = {"addr": listener.address}
     if listener.type == "tcp":
         shown["cluster address"] = listener.cluster_address
-    shown["max_request_duration"] = go_duration(listener.max_request_duration or default_seconds)
+    shown["max_request_duration"] = format_go_duration(listener.max_request_duration or default_seconds)
     shown["max_request_size"] = str(listener.max_request_size)
     shown["tls"] = "disabled" if listener.tls_disable or listener.type == "unix" else "enabled"
     inner = ", ".join(f'{name}: "{value}"' for name, value in shown.items())
     return f"{listener.type} ({inner})"
 
 
-def go_duration(seconds: float) -> str:
+def format_go_duration(seconds: float) -> str:
     """Format seconds as Go prints a duration: `1m30s`."""
     whole = int(seconds)
     hours, minutes, rest = whole // 3600, whole % 3600 // 60, whole % 60
@@ -60,7 +60,9 @@ def go_duration(seconds: float) -> str:
     return f"{minutes}m{rest}s" if minutes else f"{rest}s"
 
 
-def development_text(address: str, unseal_key: str, root_token: str, ca_file: str = "", *, has_ui: bool = False) -> str:
+def format_dev_banner(
+    address: str, unseal_key: str, root_token: str, ca_file: str = "", *, has_ui: bool = False
+) -> str:
     """Return the dev server's banner: its address, unseal key and root token, with a warning."""
     exports = [f"    $ export VAULT_ADDR='{address}'"]
     if ca_file:

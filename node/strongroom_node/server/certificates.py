@@ -26,7 +26,7 @@ from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.server.development import certificate_builder, general_name
+from strongroom_node.server.development import build_san, create_certificate_builder
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import replace_file
@@ -34,11 +34,11 @@ from strongroom_storage.files import replace_file
 POLICY: Final = "listener"
 """The policy with which operators allow nodes to request their certificates."""
 
-TOKEN_SECONDS: Final = 60.0
+TOKEN_TTL_SECONDS: Final = 60.0
 """TTL of the token for one signing request, which may have to wait for an active node."""
 
-PAUSE_SECONDS_MIN: Final = 0.25
-PAUSE_SECONDS_MAX: Final = 60.0
+CHECK_INTERVAL_SECONDS_MIN: Final = 0.25
+CHECK_INTERVAL_SECONDS_MAX: Final = 60.0
 _LOOKS: Final = 60
 """Number of checks over a certificate's lifetime. It is also checked at least once a minute."""
 
@@ -46,7 +46,7 @@ _COMMON_NAME_MAX: Final = 64
 _log = structlog.get_logger("server")
 
 
-def is_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> bool:
+def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> bool:
     """Return whether a certificate is due for renewal.
 
     It is due in the last third of its lifetime, if it is self-signed, or if its SANs differ from `names`. Empty `names`
@@ -62,22 +62,22 @@ def is_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> b
     )
 
 
-def pause_after(certificate: x509.Certificate) -> float:
+def compute_check_delay(certificate: x509.Certificate) -> float:
     """Return the number of seconds until the certificate's next check."""
     life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    return min(PAUSE_SECONDS_MAX, max(PAUSE_SECONDS_MIN, life.total_seconds() / _LOOKS))
+    return min(CHECK_INTERVAL_SECONDS_MAX, max(CHECK_INTERVAL_SECONDS_MIN, life.total_seconds() / _LOOKS))
 
 
-def keep_first(config: ListenerConfig) -> None:
+def create_bootstrap_certificate(config: ListenerConfig) -> None:
     """Create a self-signed bootstrap certificate for a `tls_pki_path` listener whose file is missing or corrupt.
 
     Raises TLSInvalid.
     """
     path = Path(config.tls_cert_file)
-    if not config.tls_pki_path or config.tls_disable or kept_certificate(path) is not None:
+    if not config.tls_pki_path or config.tls_disable or load_stored_certificate(path) is not None:
         return
     key, subject = ec.generate_private_key(ec.SECP256R1()), _build_subject(config.tls_pki_names)
-    made = certificate_builder(subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False).add_extension(
+    made = create_certificate_builder(subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False).add_extension(
         x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False
     )
     try:
@@ -87,7 +87,7 @@ def keep_first(config: ListenerConfig) -> None:
     _log.warning("listener has no signed certificate yet", listener=config.address, path=config.tls_pki_path)
 
 
-class Renewal:
+class ListenerCertificateRenewer:
     """Renewal of this node's listener certificates.
 
     Like a client's, its requests use a token, ACLs and the audit log.
@@ -113,17 +113,17 @@ class Renewal:
             pauses = [await self._renew_if_due(config) for config in own]
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
-                async with asyncio.timeout(min(pauses, default=PAUSE_SECONDS_MAX)):
+                async with asyncio.timeout(min(pauses, default=CHECK_INTERVAL_SECONDS_MAX)):
                     await self._woken.wait()
             self._woken.clear()
 
     async def _renew_if_due(self, config: ListenerConfig) -> float:
         """Renew one certificate if it is due, and return the seconds until the next check."""
         path = Path(config.tls_cert_file)
-        held = kept_certificate(path)
+        held = load_stored_certificate(path)
         names = () if self._asked.get(config.tls_cert_file) == config.tls_pki_names else config.tls_pki_names
-        pause = PAUSE_SECONDS_MAX if held is None else pause_after(held)
-        if self._core.keeper.is_sealed or (held is not None and not is_due(held, names, self._now())):
+        pause = CHECK_INTERVAL_SECONDS_MAX if held is None else compute_check_delay(held)
+        if self._core.keeper.is_sealed or (held is not None and not is_renewal_due(held, names, self._now())):
             return pause
         key = ec.generate_private_key(ec.SECP256R1())
         try:
@@ -136,7 +136,7 @@ class Renewal:
         self._asked[config.tls_cert_file] = config.tls_pki_names
         self._reload()
         _log.info("certificate renewed", listener=config.address)
-        return pause_after(x509.load_pem_x509_certificate(text.encode()))
+        return compute_check_delay(x509.load_pem_x509_certificate(text.encode()))
 
     async def _request_certificate(self, config: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> str:
         """Request a certificate for a key, and return it with its chain as PEM. Raises RequestError or StorageError."""
@@ -156,7 +156,7 @@ class Renewal:
                 path=f"auth/token/{POLICY}",
                 display_name=f"{POLICY}-{config.address}",
                 creation_time=self._now(),
-                creation_ttl=TOKEN_SECONDS,
+                creation_ttl=TOKEN_TTL_SECONDS,
             )
         )
         data: dict[str, Any] = {
@@ -173,7 +173,7 @@ class Renewal:
         return "\n".join([answered["certificate"], *answered.get("ca_chain", ())]) + "\n"
 
 
-def kept_certificate(path: Path) -> x509.Certificate | None:
+def load_stored_certificate(path: Path) -> x509.Certificate | None:
     """Load the certificate from a file that also holds its key. Return None if the file is missing or corrupt."""
     try:
         content = path.read_bytes()
@@ -207,7 +207,7 @@ def _build_subject(names: Sequence[str]) -> x509.Name:
 
 
 def _build_sans(names: Sequence[str]) -> list[x509.GeneralName]:
-    return [general_name(name) for name in dict.fromkeys(names)]
+    return [build_san(name) for name in dict.fromkeys(names)]
 
 
 def _read_sans(certificate: x509.Certificate) -> set[x509.GeneralName]:

@@ -13,18 +13,18 @@ _OWN: Final = Path("/proc/self/cgroup")
 _GROUPS: Final = Path("/sys/fs/cgroup")
 
 
-def usable_cores() -> int:
+def count_usable_cores() -> int:
     """Return the number of cores in the CPU affinity mask, limited by the quotas of the cgroup and its ancestors."""
     return min(len(os.sched_getaffinity(0)), *(_read_quota_cores(files) for files in _list_quota_files()))
 
 
-def spare_cores() -> int:
+def count_spare_cores() -> int:
     """Return the default number of workers: one per additional core, but none on two cores.
 
     On two cores, a worker adds a third to read throughput but costs a third of write throughput. The second core is
     needed for syncs, the kernel's share of each request, and password hashing.
     """
-    cores = usable_cores()
+    cores = count_usable_cores()
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0
 
 

@@ -26,7 +26,7 @@ _TOKEN_CHARACTERS: Final = 24
 
 
 @dataclass(frozen=True, slots=True)
-class Certificates:
+class DevCertificates:
     """The location of a dev server's certificates."""
 
     folder: Path
@@ -50,18 +50,18 @@ def random_root_token() -> str:
     return f"hvs.{random_base62(_TOKEN_CHARACTERS)}"
 
 
-def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
+def generate_certificates(folder: str, names: Iterable[str]) -> DevCertificates:
     """Generate a CA and a certificate for localhost and `names` in `folder`, or in a new temporary directory."""
     path = Path(folder) if folder else Path(tempfile.mkdtemp(prefix="vault-tls"))
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     now = dt.datetime.now(dt.UTC)
     ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
     ca_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Strongroom development CA")])
-    ca = certificate_builder(ca_name, ca_name, ca_key, ca_key, now, is_ca=True).sign(ca_key, hashes.SHA256())
+    ca = create_certificate_builder(ca_name, ca_name, ca_key, ca_key, now, is_ca=True).sign(ca_key, hashes.SHA256())
     own_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
-    alternatives = x509.SubjectAlternativeName([general_name(name) for name in _add_local_names(names)])
+    alternatives = x509.SubjectAlternativeName([build_san(name) for name in _add_local_names(names)])
     server = (
-        certificate_builder(own_name, ca_name, key, ca_key, now, is_ca=False)
+        create_certificate_builder(own_name, ca_name, key, ca_key, now, is_ca=False)
         .add_extension(alternatives, critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .sign(ca_key, hashes.SHA256())
@@ -71,10 +71,10 @@ def make_certificates(folder: str, names: Iterable[str]) -> Certificates:
     _write_private_file(path / CERTIFICATE_FILE, server.public_bytes(pem))
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     _write_private_file(path / KEY_FILE, private)
-    return Certificates(path, not folder)
+    return DevCertificates(path, not folder)
 
 
-def with_tls(config: ServerConfig, certificates: Certificates) -> ServerConfig:
+def with_tls(config: ServerConfig, certificates: DevCertificates) -> ServerConfig:
     """Return the configuration with TLS enabled on its first listener."""
     first = replace(
         config.listeners[0],
@@ -86,7 +86,7 @@ def with_tls(config: ServerConfig, certificates: Certificates) -> ServerConfig:
     return replace(config, listeners=(first, *config.listeners[1:]))
 
 
-def certificate_builder(
+def create_certificate_builder(
     name: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePrivateKey,
@@ -121,7 +121,7 @@ def _add_local_names(more: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(("localhost", "127.0.0.1", "::1", *more)))
 
 
-def general_name(name: str) -> x509.GeneralName:
+def build_san(name: str) -> x509.GeneralName:
     """Convert a host name or IP address to a SAN entry."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name))

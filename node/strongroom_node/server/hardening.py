@@ -21,15 +21,15 @@ FILES_RESERVED: Final = 192
 
 _CONNECTIONS_MIN: Final = 16
 
-UNLOCK_SECONDS: Final = 60.0
+UNLOCK_INTERVAL_SECONDS: Final = 60.0
 """Interval at which the store's memory maps, which may have grown, are unlocked again."""
 
 
-class MemoryLockRefused(OSError):
+class MemoryLockFailed(OSError):
     """Memory could not be locked; the message says why."""
 
 
-def forbid_dumps() -> None:
+def disable_core_dumps() -> None:
     """Disable core dumps, and block debuggers and `/proc/PID/mem` for other processes of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     _load_libc().prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
@@ -47,21 +47,21 @@ def raise_file_limit() -> int:
 
 
 def require_lockable() -> None:
-    """Raise MemoryLockRefused unless memory can be locked without a limit.
+    """Raise MemoryLockFailed unless memory can be locked without a limit.
 
     Under a limit, locking would succeed at first, but growing the store's memory map would fail later.
     """
     soft, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if soft != resource.RLIM_INFINITY and not _has_capability(_CAP_IPC_LOCK):
-        raise MemoryLockRefused("neither CAP_IPC_LOCK nor an unlimited RLIMIT_MEMLOCK")
+        raise MemoryLockFailed("neither CAP_IPC_LOCK nor an unlimited RLIMIT_MEMLOCK")
 
 
 def lock_memory() -> None:
-    """Keep every page this process touches out of swap. Raises MemoryLockRefused."""
+    """Keep every page this process touches out of swap. Raises MemoryLockFailed."""
     require_lockable()
     libc = _load_libc()
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) != 0:
-        raise MemoryLockRefused(os.strerror(ctypes.get_errno()))
+        raise MemoryLockFailed(os.strerror(ctypes.get_errno()))
 
 
 def unlock_files(folder: Path) -> int:
@@ -84,10 +84,10 @@ async def keep_files_unlocked(folder: Path) -> None:
     """Unlock the maps periodically, because they grow. Runs until canceled."""
     while True:
         unlock_files(folder)
-        await asyncio.sleep(UNLOCK_SECONDS)
+        await asyncio.sleep(UNLOCK_INTERVAL_SECONDS)
 
 
-def end_with_parent() -> None:
+def exit_with_parent() -> None:
     """Have the kernel kill this process when its parent exits."""
     _load_libc().prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 

@@ -19,20 +19,20 @@ from strongroom_node.http.settings import (
     Timeouts,
     TLSSettings,
 )
-from strongroom_node.telemetry.metrics import Reading
+from strongroom_node.telemetry.metrics import MetricReading
 
 _log = structlog.get_logger("server")
 
 _NO_LIMIT: Final = 1 << 62
 
 
-def certificate_readings(listeners: Iterable[Listener]) -> Iterator[Reading]:
+def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
     """Yield metrics for the start and end of each listener certificate's validity."""
     for listener in listeners:
         if isinstance(listener.context, ServerContext) and listener.context.life is not None:
             labels = (("listener", listener.settings.label),)
             for name, moment in zip(("begins", "ends"), listener.context.life, strict=True):
-                yield Reading(f"listener.certificate.{name}", moment, labels)
+                yield MetricReading(f"listener.certificate.{name}", moment, labels)
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:
@@ -53,7 +53,7 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
             )
 
 
-def settings_of(config: ListenerConfig, default_seconds: float) -> ListenerSettings:
+def build_listener_settings(config: ListenerConfig, default_seconds: float) -> ListenerSettings:
     """Build one listener's HTTP settings. `default_seconds` is the server's `default_max_request_duration`."""
     is_unix = config.type == "unix"
     return ListenerSettings(

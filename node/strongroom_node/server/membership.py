@@ -5,11 +5,11 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.join import JoinRefused, require_address, require_node_id
+from strongroom_cluster.join import JoinRejected, validate_address, validate_node_id
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE
-from strongroom_cluster.raft.restore.quorum_recovery import find_peers
+from strongroom_cluster.raft.restore.quorum_recovery import find_peers_file
 from strongroom_cluster.raft.store import RaftSettings
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_node.config.addresses import API_PORT, split_address
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.pem_files import CERTIFICATE, KEY, fault_of
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.files import is_full, replace_file
+from strongroom_storage.files import is_disk_full_error, replace_file
 
 NODE_ID_FILE: Final = "node-id"
 CLUSTER_PORT: Final = 8201
@@ -28,7 +28,7 @@ VOTER_FILE: Final = "ballot-of"
 """Records the node ID under which a data directory votes. `node-id` holds only the ID generated if none is set."""
 
 
-def raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
+def build_raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
     """Build the Raft settings of this node. Raises ConfigInvalid."""
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None:
@@ -37,22 +37,22 @@ def raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
     if not config.cluster_addr:
         raise ConfigInvalid('storage "raft" needs cluster_addr, the address that other nodes dial')
     try:
-        node_id = require_node_id(raft.node_id or kept_node_id(Path(raft.path)))
-        address = require_address(dialled(config.cluster_addr))
-    except JoinRefused as error:
+        node_id = validate_node_id(raft.node_id or load_or_create_node_id(Path(raft.path)))
+        address = validate_address(extract_dial_address(config.cluster_addr))
+    except JoinRejected as error:
         raise ConfigInvalid(f'storage "raft": {error}') from error
     return RaftSettings(
         node_id,
         host,
         port,
         address,
-        Timings().scaled(raft.performance_multiplier),
+        RaftTimings().scaled(raft.performance_multiplier),
         trailing_entries=max(raft.trailing_logs, 1),
         checkpoint_entries_min=raft.snapshot_threshold,
     )
 
 
-def join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
+def build_join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
     """Return the `retry_join` targets through which a new node joins. Raises ConfigInvalid."""
     targets = []
     for join in raft.retry_join if raft is not None else ():
@@ -82,7 +82,7 @@ def _read_pem(text: str, file: str, wanted: str) -> str:
     return Path(file).read_text(encoding="ascii", errors="ignore")  # only comments can be non-ASCII
 
 
-def dialled(cluster_addr: str) -> str:
+def extract_dial_address(cluster_addr: str) -> str:
     """Return the `host:port` of an advertised cluster address, which may be a URL."""
     parts = urlsplit(cluster_addr if "://" in cluster_addr else f"//{cluster_addr}")
     host = parts.hostname or ""
@@ -93,7 +93,7 @@ def dialled(cluster_addr: str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def kept_node_id(folder: Path) -> str:
+def load_or_create_node_id(folder: Path) -> str:
     """Return the node ID stored in the data directory, generating it on first use."""
     file = folder / NODE_ID_FILE
     try:
@@ -115,7 +115,7 @@ def require_own_data(folder: Path, node_id: str) -> None:
     """
     try:
         voter = (folder / VOTER_FILE).read_text(encoding="utf-8")
-        if voter == node_id or not (folder / BALLOT_FILE).exists() or find_peers(folder) is not None:
+        if voter == node_id or not (folder / BALLOT_FILE).exists() or find_peers_file(folder) is not None:
             return
     except FileNotFoundError:
         return
@@ -127,7 +127,7 @@ def require_own_data(folder: Path, node_id: str) -> None:
     )
 
 
-def keep_voter(folder: Path, node_id: str) -> None:
+def record_data_owner(folder: Path, node_id: str) -> None:
     """Record the node ID that owns an opened data directory. On a full disk, this is deferred to the next start."""
     file = folder / VOTER_FILE
     if file.exists() and file.read_text(encoding="utf-8") == node_id:
@@ -135,5 +135,5 @@ def keep_voter(folder: Path, node_id: str) -> None:
     try:
         replace_file(file, node_id.encode())
     except OSError as error:
-        if not is_full(error):
+        if not is_disk_full_error(error):
             raise

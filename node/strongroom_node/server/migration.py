@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import stanzas
+from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.report import ConfigInvalid, Report
+from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.sources import read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage
@@ -46,12 +46,12 @@ def read_storage(paths: Sequence[str], environ: Mapping[str, str], name: str) ->
     found: StorageConfig | None = None
     cluster_addr = ""
     for source in read_sources(paths, {}):
-        report = Report(source.name)
+        report = NoticeCollector(source.name)
         try:
-            for block in stanzas(source.tree, name):
+            for block in iter_stanzas(source.tree, name):
                 found = decode_storage(name, block, report)
             if given := source.tree.find("cluster_addr"):
-                cluster_addr = values.text("cluster_addr", given)
+                cluster_addr = values.read_string("cluster_addr", given)
         except HCLError as error:
             raise report.invalid(error) from None
     if found is None:

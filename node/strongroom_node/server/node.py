@@ -9,8 +9,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_cluster.forwarding.outcome import Forwarded
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.assembly import create_core
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions
@@ -28,34 +27,38 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.quotas.bucket import Buckets
 from strongroom_node.server import hardening
-from strongroom_node.server.certificates import Renewal, keep_first
-from strongroom_node.server.cpu_count import spare_cores
-from strongroom_node.server.listeners import certificate_readings, log_unusable_certificates, settings_of
+from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
+from strongroom_node.server.cpu_count import count_spare_cores
+from strongroom_node.server.listeners import (
+    build_listener_settings,
+    collect_certificate_metrics,
+    log_unusable_certificates,
+)
 from strongroom_node.server.plan import (
     WILDCARDS,
-    Plan,
-    audit_rules,
-    core_config,
-    metrics_settings,
+    ServerPlan,
+    build_audit_rules,
+    build_core_config,
+    build_metrics_settings,
+    get_storage_directory,
     read_plan,
-    storage_folder,
 )
 from strongroom_node.server.preflight import check_cluster_prerequisites
-from strongroom_node.server.seals import SealReloader, make_seals
-from strongroom_node.storages.registry import Surroundings, find_storage
-from strongroom_node.telemetry.audit import watch_audit
-from strongroom_node.telemetry.log import Log
+from strongroom_node.server.seals import SealReloader, create_seals
+from strongroom_node.storages.registry import StorageContext, find_storage
+from strongroom_node.telemetry.audit import register_audit_metrics
+from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.log_format import FORMATS
-from strongroom_node.telemetry.metrics import Metrics, own_hostname
-from strongroom_node.telemetry.monitor import Following
-from strongroom_node.telemetry.runtime import Runtime
+from strongroom_node.telemetry.metrics import Metrics, get_hostname
+from strongroom_node.telemetry.monitor import LogStream
+from strongroom_node.telemetry.runtime import RuntimeMetrics
 from strongroom_node.telemetry.series import WatchedCounter
-from strongroom_node.telemetry.usage import Usage, cheap_readings
-from strongroom_node.workers.handlers import Answers
-from strongroom_node.workers.pool import Pool
-from strongroom_node.workers.shared_memory import Board
+from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readings
+from strongroom_node.workers.handlers import WorkerHandlers
+from strongroom_node.workers.pool import WorkerPool
+from strongroom_node.workers.shared_memory import NodeSharedMemory
 
-DRAIN_SECONDS: Final = 5.0
+DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
 
 IDLE_SECONDS: Final = 1.0
@@ -64,10 +67,10 @@ IDLE_SECONDS: Final = 1.0
 _log = structlog.get_logger("server")
 
 
-class Node:
+class ServerNode:
     """A server without its process handling: built from a plan, then started, reloaded and stopped."""
 
-    def __init__(self, options: ServerOptions, plan: Plan, log: Log, root_token: str) -> None:
+    def __init__(self, options: ServerOptions, plan: ServerPlan, log: ServerLog, root_token: str) -> None:
         """Open the store and build the core. `root_token` is set only for a dev server. Raises StorageError."""
         self.options, self.plan, self._log = options, plan, log
         self.config: ServerConfig = plan.config
@@ -79,51 +82,55 @@ class Node:
         self._connections_max = min(
             CONNECTIONS_MAX, files * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
         )
-        self.metrics = Metrics(metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids)
-        seal, old_seal = make_seals(self.config.seals, self.metrics)
-        self.folder = storage_folder(self.config)
+        self.metrics = Metrics(
+            build_metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids
+        )
+        seal, old_seal = create_seals(self.config.seals, self.metrics)
+        self.folder = get_storage_directory(self.config)
         kind = "inmem" if self.config.storage is None else self.config.storage.type
-        opened = find_storage(kind).open(Surroundings(self.config, self.folder, self.fail, self._handle_peer_request))
+        opened = find_storage(kind).open(StorageContext(self.config, self.folder, self.fail, self._handle_peer_request))
         shared = opened.store.shared
-        workers = spare_cores() if self.config.workers < 0 else self.config.workers
-        board = Board.make() if workers and shared is not None else None
-        config = core_config(self.config, options, root_token)
+        workers = count_spare_cores() if self.config.workers < 0 else self.config.workers
+        board = NodeSharedMemory.make() if workers and shared is not None else None
+        config = build_core_config(self.config, options, root_token)
         self.core = create_core(
             opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
         )
         self._peers = PeerRequests(self.core)
         self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
-        self._runtime = Runtime(self._list_pids)
-        self._renewal = Renewal(self.core, self._reload_listeners)
+        self._runtime = RuntimeMetrics(self._list_pids)
+        self._renewal = ListenerCertificateRenewer(self.core, self._reload_listeners)
         self._background = Background()
-        self.workers: Pool | None = None
+        self.workers: WorkerPool | None = None
         if board is not None and shared is not None:
-            answers = Answers(self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked)
-            self.workers = Pool(self.core, shared, answers, board, workers)
+            answers = WorkerHandlers(
+                self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked
+            )
+            self.workers = WorkerPool(self.core, shared, answers, board, workers)
         self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: log.lines_lost)))
         self.metrics.readings += [
-            lambda: cheap_readings(self.core),
+            lambda: collect_cheap_readings(self.core),
             self._runtime.readings,
-            lambda: certificate_readings(self.listeners),
+            lambda: collect_certificate_metrics(self.listeners),
         ]
         self.core.cluster.watch(self.metrics)
-        watch_audit(self.core.auditing, self.metrics)
+        register_audit_metrics(self.core.auditing, self.metrics)
 
-    def _build_host(self, board: Board | None) -> Host:
+    def _build_host(self, board: NodeSharedMemory | None) -> Host:
         """Build the interface through which the core uses this process."""
         return Host(
             metrics=self.metrics,
             buckets=Buckets() if board is None else board.buckets,
-            audit_rules=audit_rules(self.config, self.options),
+            audit_rules=build_audit_rules(self.config, self.options),
             companions={} if board is None else {"workers": self._run_workers},
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
             log_levels=self._log.levels,
             set_log_level=self._set_log_level,
-            follow_log=lambda level, style: Following(self._log, level, FORMATS[style], self._renew_workers),
+            follow_log=lambda level, style: LogStream(self._log, level, FORMATS[style], self._renew_workers),
             reload=self._reload_subsystem,
         )
 
-    async def _handle_peer_request(self, forwarded: Forwarded) -> Reply:
+    async def _handle_peer_request(self, forwarded: ForwardedRequest) -> ForwardedResponse:
         return await self._peers(forwarded)
 
     async def _run_workers(self) -> None:
@@ -157,7 +164,7 @@ class Node:
             if self.options.dev_no_kv:
                 await self.core.moves.disable(self.core.parts.mounts.all()["secret/"])
         for number, config in enumerate(self.config.listeners):
-            keep_first(config)
+            create_bootstrap_certificate(config)
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
             await listener.start(None if self.workers is None else partial(self.workers.deal, number))
             self.listeners.append(listener)
@@ -167,7 +174,7 @@ class Node:
         if self.workers is not None:
             self.workers.may_begin.set()
         await self.core.auto_unseal()
-        self._background.start("usage", Usage(self.core, self.metrics).run)
+        self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
         if self.is_locked and self.folder is not None:
             self._background.start("unlock", partial(hardening.keep_files_unlocked, self.folder))
@@ -183,9 +190,9 @@ class Node:
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
         idle_seconds = IDLE_SECONDS if await self.core.hand_over() else 0.0
-        draining = [listener.drain(DRAIN_SECONDS, idle_seconds) for listener in self.listeners]
+        draining = [listener.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds) for listener in self.listeners]
         if self.workers is not None:
-            draining.append(self.workers.drain(DRAIN_SECONDS, idle_seconds))
+            draining.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds))
         await asyncio.gather(*draining)
         self.listeners.clear()
         await self._background.stop()
@@ -206,9 +213,9 @@ class Node:
         server = self.config
         raft = server.storage.raft if server.storage is not None else None
         return replace(
-            settings_of(config, server.default_max_request_duration),
+            build_listener_settings(config, server.default_max_request_duration),
             connections_max=self._connections_max,
-            hostname=own_hostname() if server.enable_response_header_hostname else "",
+            hostname=get_hostname() if server.enable_response_header_hostname else "",
             raft_node_id=raft.node_id if raft is not None and server.enable_response_header_raft_node_id else "",
             ui=server.ui,
         )
@@ -218,7 +225,7 @@ class Node:
             return
         try:
             hardening.lock_memory()
-        except hardening.MemoryLockRefused as error:
+        except hardening.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
             return
         self.is_locked = True
@@ -258,7 +265,7 @@ class Node:
         self.core.parts.lockout.configure(wanted.config.user_lockout)
         for setting in wanted.needs_restart:
             _log.warning("setting waits for a restart", setting=setting)
-        self.core.auditing.reload(audit_rules(self.config, self.options))
+        self.core.auditing.reload(build_audit_rules(self.config, self.options))
         is_good = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()
         _log.info("configuration reloaded", changed=",".join(wanted.changed))
@@ -273,7 +280,7 @@ class Node:
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
             before = listener.settings
             try:
-                keep_first(config)
+                create_bootstrap_certificate(config)
                 listener.apply_settings(self._merge_reloadable_settings(before, config))
                 listener.reload_certificates()
             except TLSInvalid as error:

@@ -9,19 +9,19 @@ from pathlib import Path
 from strongroom_node.audit.devices.file import Folders
 from strongroom_node.audit.manager import Rules
 from strongroom_node.config.addresses import AddressInvalid
-from strongroom_node.config.environment import value_of
-from strongroom_node.config.load import Loaded, load
+from strongroom_node.config.environment import parse_value
+from strongroom_node.config.load import LoadedConfig, load_config
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.config.sanitize import sanitized
-from strongroom_node.config.schema import SCALARS, ServerConfig, development_config
+from strongroom_node.config.sanitize import sanitize_config
+from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.ha.autopilot import UPDATE_SECONDS
-from strongroom_node.server.membership import dialled, join_targets
+from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
+from strongroom_node.server.membership import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
-from strongroom_node.telemetry.metrics import MetricsSettings, own_hostname
+from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
 
-AUDIT_FOLDERS = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
+AUDIT_DIRECTORIES = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
 """Default directories allowed for audit files, in addition to the directory of the server's own log."""
 
 WILDCARDS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bound
@@ -29,20 +29,20 @@ WILDCARDS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bound
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ServerPlan:
     """A validated configuration with the flags applied, and the result of loading it, including notices."""
 
     config: ServerConfig
-    loaded: Loaded
+    loaded: LoadedConfig
 
 
-def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: bool = False) -> Plan:
+def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: bool = False) -> ServerPlan:
     """Load the configuration and apply the flags. Raises ConfigInvalid with file, line and column."""
     try:
-        base = development_config(options.dev_listen_address) if options.dev else None
+        base = build_dev_config(options.dev_listen_address) if options.dev else None
     except AddressInvalid as error:
         raise ConfigInvalid(f"-dev-listen-address: {error}") from None
-    loaded = load(options.config_paths, environ, base, is_reload=is_reload)
+    loaded = load_config(options.config_paths, environ, base, is_reload=is_reload)
     given = {
         "log_file": options.log_file,
         "log_format": options.log_format,
@@ -52,17 +52,17 @@ def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: 
         "log_rotate_max_files": options.log_rotate_files_max,
     }
     changes = {
-        name: value_of(f"-{name.replace('_', '-')}", str(value), SCALARS[name][1])
+        name: parse_value(f"-{name.replace('_', '-')}", str(value), SCALARS[name][1])
         for name, value in given.items()
         if value
     }
     config = replace(loaded.config, **changes)
-    return Plan(_default_advertised_addresses(_assign_certificate_files(config)), loaded)
+    return ServerPlan(_default_advertised_addresses(_assign_certificate_files(config)), loaded)
 
 
 def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
     """Set the certificate file of each `tls_pki_path` listener. A sealed node serves the last certificate from it."""
-    folder = storage_folder(config)
+    folder = get_storage_directory(config)
     listeners = []
     for listener in config.listeners:
         file = ""
@@ -87,7 +87,7 @@ def _default_advertised_addresses(config: ServerConfig) -> ServerConfig:
     )
 
 
-def log_settings(config: ServerConfig) -> LogSettings:
+def build_log_settings(config: ServerConfig) -> LogSettings:
     """Build the log settings."""
     return LogSettings(
         level=config.log_level,
@@ -99,10 +99,10 @@ def log_settings(config: ServerConfig) -> LogSettings:
     )
 
 
-def metrics_settings(config: ServerConfig) -> MetricsSettings:
+def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
     """Build the metrics settings."""
     given = config.telemetry
-    hostname = own_hostname()
+    hostname = get_hostname()
     return MetricsSettings(
         prefix=given.metrics_prefix,
         hostname="" if given.disable_hostname or given.enable_hostname_label else hostname,
@@ -117,18 +117,18 @@ def metrics_settings(config: ServerConfig) -> MetricsSettings:
     )
 
 
-def storage_folder(config: ServerConfig) -> Path | None:
+def get_storage_directory(config: ServerConfig) -> Path | None:
     """Return the node's data directory, or None if its storage has none."""
     storage = config.storage
     return None if storage is None or not storage.path else Path(storage.path)
 
 
-def audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
+def build_audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
     """Build the restrictions on audit devices that are enabled through the API."""
     folders = [Path(folder) for folder in config.audit_file_dirs]
     if not folders:
         own = [Path(config.log_file).absolute().parent] if config.log_file else []
-        folders = [*own, *AUDIT_FOLDERS, *([Path(tempfile.gettempdir())] if options.dev else [])]
+        folders = [*own, *AUDIT_DIRECTORIES, *([Path(tempfile.gettempdir())] if options.dev else [])]
     return Rules(
         Folders(tuple(folder for folder in folders if folder.is_absolute())),
         allows_devices=config.unsafe_allow_api_audit_creation,
@@ -136,7 +136,7 @@ def audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
     )
 
 
-def core_config(config: ServerConfig, options: ServerOptions, root_token: str) -> CoreConfig:
+def build_core_config(config: ServerConfig, options: ServerOptions, root_token: str) -> CoreConfig:
     """Build the core's configuration. `root_token` is empty except for a dev server. Raises ConfigInvalid."""
     raft = config.storage.raft if config.storage is not None else None
     return CoreConfig(
@@ -144,16 +144,17 @@ def core_config(config: ServerConfig, options: ServerOptions, root_token: str) -
         max_lease_ttl=config.max_lease_ttl,
         cluster_name=config.cluster_name,
         api_addr=config.api_addr,
-        cluster_addr=config.cluster_addr and f"https://{dialled(config.cluster_addr)}",  # the port always uses TLS
+        cluster_addr=config.cluster_addr
+        and f"https://{extract_dial_address(config.cluster_addr)}",  # the port always uses TLS
         storage_type=config.storage.type if config.storage is not None else "inmem",
         raw_endpoint=config.raw_storage_endpoint,
         user_lockout={kind: dict(given) for kind, given in config.user_lockout.items()},
-        sanitized=sanitized(config),
+        sanitized=sanitize_config(config),
         dev_root_token=root_token,
         dev_kv_version="1" if options.dev_kv_v1 else "2",
-        autopilot_seconds=(raft.autopilot_update_interval if raft is not None else 0) or UPDATE_SECONDS,
-        retry_join=join_targets(raft),
+        autopilot_seconds=(raft.autopilot_update_interval if raft is not None else 0) or UPDATE_INTERVAL_SECONDS,
+        retry_join=build_join_targets(raft),
         joins_as_non_voter=raft is not None and raft.retry_join_as_non_voter,
         snapshot_dirs=config.snapshot_dirs,
-        folder=storage_folder(config),
+        folder=get_storage_directory(config),
     )

@@ -8,17 +8,17 @@ import structlog
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.core import Core
-from strongroom_node.registration.publisher import Publishing
-from strongroom_node.registration.registry import Place, State, make_registration
+from strongroom_node.registration.publisher import StatePublisher
+from strongroom_node.registration.registry import ServiceEndpoint, ServiceState, create_registration
 
 _log = structlog.get_logger("server")
 
 
-def state_reader(core: Core) -> Callable[[], State]:
+def create_state_reader(core: Core) -> Callable[[], ServiceState]:
     """Return a function that reads whether the node is active, sealed and initialized."""
 
-    def read() -> State:
-        return State(
+    def read() -> ServiceState:
+        return ServiceState(
             is_active=core.is_active,
             is_sealed=core.parts.barrier.is_sealed,
             is_initialized=core.keeper.is_initialized,
@@ -27,9 +27,9 @@ def state_reader(core: Core) -> Callable[[], State]:
     return read
 
 
-def publishings(
-    config: ServerConfig, read: Callable[[], State], environ: Mapping[str, str]
-) -> Iterator[tuple[str, Publishing]]:
+def create_publishers(
+    config: ServerConfig, read: Callable[[], ServiceState], environ: Mapping[str, str]
+) -> Iterator[tuple[str, StatePublisher]]:
     """Yield the type and publishing task of each stanza.
 
     An unusable stanza is logged instead of aborting startup, because the first release accepted any stanza.
@@ -38,14 +38,17 @@ def publishings(
         if settings.get("disable_registration"):
             continue
         try:
-            yield kind, Publishing(kind, make_registration(kind, settings, _place(config.api_addr), environ), read)
+            yield (
+                kind,
+                StatePublisher(kind, create_registration(kind, settings, _place(config.api_addr), environ), read),
+            )
         except ValueError as error:
             _log.error("state of the node not published", service_registration=kind, reason=str(error))
 
 
-def _place(api_addr: str) -> Place:
+def _place(api_addr: str) -> ServiceEndpoint:
     """Parse `api_addr` into the address to publish. Raises ValueError."""
     parts = urlsplit(api_addr)
     if not parts.hostname:
         raise ValueError("it publishes api_addr, which is not set")
-    return Place(parts.hostname, parts.port or (80 if parts.scheme == "http" else 443), PRODUCT_VERSION)
+    return ServiceEndpoint(parts.hostname, parts.port or (80 if parts.scheme == "http" else 443), PRODUCT_VERSION)

@@ -6,8 +6,8 @@ import structlog
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import Keeper
-from strongroom_node.seals.metered import CountedSeal
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.metered import MeteredSeal
+from strongroom_node.seals.registry import create_seal
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
@@ -15,17 +15,17 @@ from strongroom_storage.seal.protocol import Seal
 _log = structlog.get_logger("server")
 
 
-def make_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, Seal | None]:
+def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, Seal | None]:
     """Create the active seal, which is Shamir by default, and the disabled seal if there is one.
 
     Raises SealConfigInvalid.
     """
     active = _find_active(stanzas)
     disabled = next((stanza for stanza in stanzas if stanza.disabled), None)
-    seal = make_seal(active.type, active.settings)
+    seal = create_seal(active.type, active.settings)
     if seal.stores_keys:
-        seal = CountedSeal(seal, metrics.seal_called)
-    return seal, None if disabled is None else make_seal(disabled.type, disabled.settings)
+        seal = MeteredSeal(seal, metrics.seal_called)
+    return seal, None if disabled is None else create_seal(disabled.type, disabled.settings)
 
 
 class SealReloader:
@@ -47,7 +47,7 @@ class SealReloader:
         if any(stanza == running for _, running in self._stanzas):
             return True
         try:
-            seal, _ = make_seals([stanza], self._metrics)
+            seal, _ = create_seals([stanza], self._metrics)
         except SealConfigInvalid as error:
             _log.error("new seal was not staged", reason=str(error))
             return False

@@ -19,11 +19,11 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.server import banner, hardening, tuning
-from strongroom_node.server.development import Certificates, make_certificates, random_root_token, with_tls
-from strongroom_node.server.node import Node
-from strongroom_node.server.plan import Plan, log_settings, read_plan
-from strongroom_node.server.registrations import publishings, state_reader
-from strongroom_node.telemetry.log import Log
+from strongroom_node.server.development import DevCertificates, generate_certificates, random_root_token, with_tls
+from strongroom_node.server.node import ServerNode
+from strongroom_node.server.plan import ServerPlan, build_log_settings, read_plan
+from strongroom_node.server.registrations import create_publishers, create_state_reader
+from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage.errors import StorageError
 
 UMASK: Final = 0o077
@@ -41,14 +41,14 @@ def run(options: ServerOptions) -> int:
         plan = read_plan(options, os.environ)
     except ConfigInvalid as error:
         return _report_failure("\n".join((f"error loading configuration: {error}", *error.details)))
-    certificates = make_certificates(options.dev_tls_cert_dir, options.dev_tls_sans) if options.dev_tls else None
+    certificates = generate_certificates(options.dev_tls_cert_dir, options.dev_tls_sans) if options.dev_tls else None
     if certificates is not None:
         plan = replace(plan, config=with_tls(plan.config, certificates))
         plan = replace(plan, config=replace(plan.config, api_addr=plan.config.api_addr.replace("http:", "https:", 1)))
     if not options.dev:
-        hardening.forbid_dumps()
+        hardening.disable_core_dumps()
     try:
-        log = Log(log_settings(plan.config))
+        log = ServerLog(build_log_settings(plan.config))
     except OSError as error:
         return _report_failure(f"error opening the log file {plan.config.log_file}: {error.strerror}")
     log.install()
@@ -67,25 +67,27 @@ def run(options: ServerOptions) -> int:
         log.close()
 
 
-async def _serve_node(options: ServerOptions, plan: Plan, log: Log, certificates: Certificates | None) -> int:
+async def _serve_node(
+    options: ServerOptions, plan: ServerPlan, log: ServerLog, certificates: DevCertificates | None
+) -> int:
     loop = asyncio.get_running_loop()
     log.watch(loop)
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or random_root_token()) if options.dev else ""
-    node = Node(options, plan, log, root_token)
+    node = ServerNode(options, plan, log, root_token)
     published = Background()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, node.ended.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
     try:
-        registrations = dict(publishings(node.config, state_reader(node.core), os.environ))
-        share = await start_unless_ended(node)
+        registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
+        share = await start_unless_stopped(node)
         if share is not None:
             for kind, publishing in registrations.items():
                 published.start(f"registration {kind}", publishing.run)
             loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
-            tuning.settle()
+            tuning.tune_interpreter()
             notify(READY)
             _print_banner(node, share, root_token, certificates)
             await node.ended.wait()
@@ -99,7 +101,7 @@ async def _serve_node(options: ServerOptions, plan: Plan, log: Log, certificates
     return 0
 
 
-async def start_unless_ended(node: Node) -> str | None:
+async def start_unless_stopped(node: ServerNode) -> str | None:
     """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
     loop = asyncio.get_running_loop()
     starting, ending = loop.create_task(node.start()), loop.create_task(node.ended.wait())
@@ -112,18 +114,18 @@ async def start_unless_ended(node: Node) -> str | None:
         await asyncio.gather(starting, ending, return_exceptions=True)
 
 
-def _print_banner(node: Node, share: str, root_token: str, certificates: Certificates | None) -> None:
-    rows = banner.configuration_rows(
+def _print_banner(node: ServerNode, share: str, root_token: str, certificates: DevCertificates | None) -> None:
+    rows = banner.build_configuration_rows(
         node.config, sorted(os.environ), platform.python_version(), is_locked=node.is_locked
     )
-    _print_line(banner.configuration_text(rows))
+    _print_line(banner.format_configuration(rows))
     _print_line(banner.STARTED)
     if not node.options.dev:
         return
     if node.options.dev_stores_token:
         _store_token(root_token)
     ca_file = "" if certificates is None else str(certificates.ca)
-    _print_line(banner.development_text(node.address, share, root_token, ca_file, has_ui=node.config.ui))
+    _print_line(banner.format_dev_banner(node.address, share, root_token, ca_file, has_ui=node.config.ui))
 
 
 def _store_token(root_token: str) -> None:
@@ -136,7 +138,7 @@ def _store_token(root_token: str) -> None:
         _log.warning("the root token was not kept for the next command", reason=str(error))
 
 
-def _reload_node(node: Node) -> None:
+def _reload_node(node: ServerNode) -> None:
     _print_line(banner.RELOAD)
     notify(reloading())
     try:

@@ -10,7 +10,7 @@ GC_THRESHOLDS: Final = (20_000, 20, 50)
 Together with `gc.freeze`, this saves 1 to 8 % of a 20 us KV read, and avoids full collections that stall all requests.
 """
 
-SWITCH_SECONDS: Final = 0.0005
+SWITCH_INTERVAL_SECONDS: Final = 0.0005
 """How long a thread may hold the GIL while the event loop waits for it; Python's default is ten times as long.
 
 Threads run syncs on slow disks, and create and unpack snapshots, concurrently with requests. In a measurement, the
@@ -18,9 +18,9 @@ slowest of 1,500 reads took 7 ms instead of 70.
 """
 
 
-def settle() -> None:
+def tune_interpreter() -> None:
     """Apply the tuning and freeze existing objects. Call this once all long-lived objects have been created."""
-    sys.setswitchinterval(SWITCH_SECONDS)
+    sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)

@@ -2,11 +2,11 @@
 
 from strongroom_cluster.store import open_store
 from strongroom_node.core.cluster.interface import Alone
-from strongroom_node.storages.registry import Opened, StorageType, Surroundings
+from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
-def _open(given: Surroundings) -> Opened:
-    return Opened(open_store(given.folder, on_failure=given.on_failure), Alone)
+def _open(given: StorageContext) -> OpenedStorage:
+    return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), Alone)
 
 
 STORAGE = StorageType("One node alone, over a folder or in memory.", _open)

@@ -5,19 +5,19 @@ from functools import partial
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.cluster.raft import RaftSide
-from strongroom_node.server.membership import keep_voter, raft_settings, require_own_data
-from strongroom_node.storages.registry import Opened, StorageType, Surroundings
+from strongroom_node.server.membership import build_raft_settings, record_data_owner, require_own_data
+from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
-def _open(given: Surroundings) -> Opened:
+def _open(given: StorageContext) -> OpenedStorage:
     storage = given.config.storage
     if storage is None or storage.raft is None or given.folder is None:
         raise ConfigInvalid('storage "raft" needs a path')
-    settings = raft_settings(given.config, storage.raft)
+    settings = build_raft_settings(given.config, storage.raft)
     require_own_data(given.folder, settings.node_id)
     store = open_raft_store(given.folder, settings, on_failure=given.on_failure, answer=given.answer)
-    keep_voter(given.folder, settings.node_id)
-    return Opened(store, partial(RaftSide, store))
+    record_data_owner(given.folder, settings.node_id)
+    return OpenedStorage(store, partial(RaftSide, store))
 
 
 STORAGE = StorageType("A copy on each of several nodes, which agree by Raft.", _open)

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from strongroom_cluster.forwarding.outcome import Handler
+    from strongroom_cluster.forwarding.outcome import ForwardHandler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
     from strongroom_node.core.cluster.interface import ClusterSide
@@ -22,7 +22,7 @@ BUILTIN: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class StorageContext:
     """The arguments for opening a storage."""
 
     config: "ServerConfig"
@@ -30,12 +30,12 @@ class Surroundings:
     """The node's data directory; None if it stores no files."""
     on_failure: Callable[[BaseException], None]
     """Called once, on the event loop, when the storage can no longer be written."""
-    answer: "Handler"
+    answer: "ForwardHandler"
     """Handles requests that other nodes forward."""
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class OpenedStorage:
     """An open storage, and the factory for the core's `ClusterSide`."""
 
     store: "NodeStore"
@@ -47,7 +47,7 @@ class StorageType:
     """A storage's declaration: `STORAGE` in its module."""
 
     summary: str
-    open: Callable[[Surroundings], Opened]
+    open: Callable[[StorageContext], OpenedStorage]
     """Opens the storage. Raises StorageError, or ConfigInvalid for invalid settings."""
 
 

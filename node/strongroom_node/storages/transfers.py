@@ -7,29 +7,29 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST
-from strongroom_cluster.postgresql.address import read_address
-from strongroom_cluster.postgresql.schema import statements
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.postgresql.address import parse_connection_url
+from strongroom_cluster.postgresql.schema import build_statements
 from strongroom_cluster.postgresql.store import PostgresqlSettings
-from strongroom_cluster.postgresql.transfer import database_state, fill_database
+from strongroom_cluster.postgresql.transfer import fill_database, open_database_state
 from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.store import open_store
-from strongroom_cluster.transfer import State, TransferRefused, fill_folder, held
+from strongroom_cluster.transfer import ExportedState, TransferRejected, fill_directory, open_state
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.membership import raft_settings
+from strongroom_node.server.membership import build_raft_settings
 
-ALONE_SECONDS_MAX: Final = 10.0
+SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-node cluster to apply the rest of its log."""
 
 
 @dataclass(frozen=True, slots=True)
-class Transfer:
+class StorageTransfer:
     """Export and import for one storage type. Both raise StorageError or ConfigInvalid without changing anything."""
 
-    state: Callable[[ServerConfig], AbstractAsyncContextManager[State]]
-    fill: Callable[[ServerConfig, State], Awaitable[None]]
+    state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
+    fill: Callable[[ServerConfig, ExportedState], Awaitable[None]]
 
 
 def _require_directory(config: ServerConfig) -> Path:
@@ -39,67 +39,67 @@ def _require_directory(config: ServerConfig) -> Path:
 
 
 @asynccontextmanager
-async def _open_file_state(config: ServerConfig) -> AsyncIterator[State]:
+async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
     store = open_store(_require_directory(config))
     try:
         await store.start()
         if store.shared is not None:
-            with held(store.shared) as state:
+            with open_state(store.shared) as state:
                 yield state
     finally:
         await store.close()
 
 
-async def _fill_file(config: ServerConfig, state: State) -> None:
-    fill_folder(_require_directory(config), state)
+async def _fill_file(config: ServerConfig, state: ExportedState) -> None:
+    fill_directory(_require_directory(config), state)
 
 
 def _require_raft_settings(config: ServerConfig) -> RaftSettings:
     if config.storage is None or config.storage.raft is None:
         raise ConfigInvalid('storage "raft" has no settings')
-    return raft_settings(config, config.storage.raft)
+    return build_raft_settings(config, config.storage.raft)
 
 
 @asynccontextmanager
-async def _open_raft_state(config: ServerConfig) -> AsyncIterator[State]:
+async def _open_raft_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
     store = open_raft_store(_require_directory(config), _require_raft_settings(config))
     try:
         if store.log.last_index > store.applied_index:
             await _apply_remaining_entries(store)
-        with held(store.backend) as state:
+        with open_state(store.backend) as state:
             yield state
     finally:
         await store.close()
 
 
 async def _apply_remaining_entries(store: RaftStore) -> None:
-    """Apply the remaining log entries. Raises TransferRefused if this node cannot tell whether they were committed."""
+    """Apply the remaining log entries. Raises TransferRejected if this node cannot tell whether they were committed."""
     if set(store.log.members.voters) != {store.settings.node_id}:
-        raise TransferRefused(
+        raise TransferRejected(
             f"this node has entries up to {store.log.last_index} and cannot know which of them after"
             f" {store.applied_index} were acknowledged: take the folder of the node that was active last, or remove the"
             " other nodes first (operator raft remove-peer)"
         )
     await store.enter(None)
     if not store.log.is_active:
-        await store.log.next_change(ALONE_SECONDS_MAX)
+        await store.log.next_change(SOLE_VOTER_TIMEOUT_SECONDS)
     if not store.log.is_active:
-        raise TransferRefused("this node does not become active by itself: start it once, and stop it again")
+        raise TransferRejected("this node does not become active by itself: start it once, and stop it again")
 
 
-async def _fill_raft(config: ServerConfig, state: State) -> None:
+async def _fill_raft(config: ServerConfig, state: ExportedState) -> None:
     """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
     settings = _require_raft_settings(config)
-    members = Members({settings.node_id: settings.address}, format=NEWEST)
-    fill_folder(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
+    members = Members({settings.node_id: settings.address}, format=LATEST_FORMAT)
+    fill_directory(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
 
 
 def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
     given = {} if config.storage is None else config.storage.settings
     table = given.get("table") or "strongroom"
     try:
-        statements(table)
-        address = read_address(given.get("connection_url", ""))
+        build_statements(table)
+        address = parse_connection_url(given.get("connection_url", ""))
     except ClusterError as error:
         raise ConfigInvalid(f'storage "postgresql": {error}') from error
     may_create = not given.get("skip_create_table", False)
@@ -109,12 +109,12 @@ def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
     )
 
 
-async def _fill_database(config: ServerConfig, state: State) -> None:
+async def _fill_database(config: ServerConfig, state: ExportedState) -> None:
     await fill_database(_build_database_settings(config), state)
 
 
 TRANSFERS: Final = {
-    "file": Transfer(_open_file_state, _fill_file),
-    "postgresql": Transfer(lambda config: database_state(_build_database_settings(config)), _fill_database),
-    "raft": Transfer(_open_raft_state, _fill_raft),
+    "file": StorageTransfer(_open_file_state, _fill_file),
+    "postgresql": StorageTransfer(lambda config: open_database_state(_build_database_settings(config)), _fill_database),
+    "raft": StorageTransfer(_open_raft_state, _fill_raft),
 }

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.ha.snapshots.automated import AutoSnapshots, next_start
+from strongroom_node.ha.snapshots.automated import AutoSnapshots, compute_next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
@@ -63,7 +63,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "last_snapshot_end": _format_time(outcome.ended),
             "last_snapshot_error": outcome.error,
             "last_snapshot_url": outcome.url,
-            "next_snapshot_start": _format_time(next_start(schedule, outcome, engine.parts.now())),
+            "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.parts.now())),
             "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
         }

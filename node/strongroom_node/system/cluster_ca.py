@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.ha.cluster_ca import signer
+from strongroom_node.ha.cluster_ca import find_signing_ca
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -19,7 +19,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     authorities = cluster.authority.all
     newest = authorities[-1].name
     shown = [
-        {"name": each.name, "made": format_micros(micros(each.made)), "signs": each is signer(authorities)}
+        {"name": each.name, "made": format_micros(micros(each.made)), "signs": each is find_signing_ca(authorities)}
         for each in authorities
     ]
     waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).shows != newest]

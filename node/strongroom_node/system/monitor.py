@@ -7,7 +7,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream
-from strongroom_node.telemetry.log import LEVELS, level_named
+from strongroom_node.telemetry.log import LEVELS, parse_level
 from strongroom_node.telemetry.log_format import FORMATS
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 async def stream_log(engine: "SystemEngine", request: Request) -> Response:
     """Stream new log lines until the client disconnects."""
-    level = level_named(request.get("log_level") or "info")
+    level = parse_level(request.get("log_level") or "info")
     if level is None:
         raise BadRequest(f"unknown log_level; one of {', '.join(LEVELS)}")
     style = (request.get("log_format") or "standard").lower()

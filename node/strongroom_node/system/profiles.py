@@ -12,7 +12,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry import profilers
-from strongroom_node.telemetry.pprof import Profile, as_pprof, as_text
+from strongroom_node.telemetry.pprof import Profile, encode_pprof, format_text
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -26,15 +26,15 @@ _sampling = asyncio.Lock()
 
 
 async def _profile_tasks(_request: Request) -> Profile:
-    return profilers.running_stacks()
+    return profilers.profile_tasks_and_threads()
 
 
 async def _profile_threads(_request: Request) -> Profile:
-    return profilers.thread_stacks()
+    return profilers.profile_threads()
 
 
 async def _profile_heap(_request: Request) -> Profile:
-    return await asyncio.to_thread(profilers.objects)
+    return await asyncio.to_thread(profilers.profile_heap)
 
 
 async def _profile_cpu(request: Request) -> Profile:
@@ -46,7 +46,7 @@ async def _profile_cpu(request: Request) -> Profile:
     is_over = threading.Event()
     async with _sampling:
         try:
-            return await asyncio.to_thread(profilers.processor_use, seconds, is_over)
+            return await asyncio.to_thread(profilers.profile_cpu, seconds, is_over)
         finally:
             is_over.set()  # stop sampling if the request is canceled or the node shuts down
 
@@ -74,9 +74,9 @@ def _declare_path(name: str) -> Path:
         profile = await take(request)
         if request.get("debug"):
             return Response(
-                raw=EncodedResponse(200, as_text(profile).encode(errors="replace"), "text/plain; charset=utf-8")
+                raw=EncodedResponse(200, format_text(profile).encode(errors="replace"), "text/plain; charset=utf-8")
             )
-        return Response(raw=EncodedResponse(200, as_pprof(profile, time.time_ns()), "application/octet-stream"))
+        return Response(raw=EncodedResponse(200, encode_pprof(profile, time.time_ns()), "application/octet-stream"))
 
     fields = {"debug": Int("1 for text.", query=True)}
     if take is _profile_cpu:

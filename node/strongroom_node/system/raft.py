@@ -2,9 +2,9 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_cluster.formats import OLDEST
-from strongroom_cluster.join import Candidate
-from strongroom_node.ha.cluster import Cluster
+from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.join import JoinCandidate
+from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def require_raft_cluster(engine: "SystemEngine") -> Cluster:
+def require_raft_cluster(engine: "SystemEngine") -> RaftCluster:
     """Return the node's Raft cluster. Raises UnsupportedPath with any other storage."""
     cluster = engine.core.cluster
-    if not isinstance(cluster, Cluster):
+    if not isinstance(cluster, RaftCluster):
         raise UnsupportedPath
     return cluster
 
@@ -66,11 +66,11 @@ async def issue_join_challenge(engine: "SystemEngine", request: Request) -> Resp
 
 async def verify_join_answer(engine: "SystemEngine", request: Request) -> Response:
     """Admit a node that has decrypted its challenge."""
-    candidate = Candidate(
+    candidate = JoinCandidate(
         _parse_server_id(request),
         str(request.get("cluster_addr", "")),
         bool(request.get("non_voter")),
-        int(request.get("format", OLDEST)),
+        int(request.get("format", OLDEST_FORMAT)),
     )
     challenged, proof = str(request.get("challenge", "")), str(request.get("answer", ""))
     if not challenged or not proof:

@@ -13,7 +13,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, plain
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.telemetry.log import LEVELS, level_named
+from strongroom_node.telemetry.log import LEVELS, parse_level
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -40,7 +40,7 @@ async def read_logger(engine: "SystemEngine", request: Request) -> Response | No
 async def set_log_level(engine: "SystemEngine", request: Request) -> None:
     """Change the level of all loggers, or of one."""
     given = str(request.get("level", ""))
-    level = level_named(given)
+    level = parse_level(given)
     if level is None:
         raise BadRequest(f'invalid level provided: "{given[:32]}"; one of {", ".join(LEVELS)}')
     engine.core.host.set_log_level(level, request.get("name", ""))

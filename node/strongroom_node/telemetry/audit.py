@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.telemetry.metrics import Metrics, Reading
+from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 
 if TYPE_CHECKING:
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 _MILLISECONDS: Final = 1000.0
 
 
-def watch_audit(auditing: "Auditing", metrics: Metrics) -> None:
+def register_audit_metrics(auditing: "Auditing", metrics: Metrics) -> None:
     """Register a node's audit metrics."""
     broker = auditing.broker
     metrics.watched += [
@@ -23,7 +23,7 @@ def watch_audit(auditing: "Auditing", metrics: Metrics) -> None:
     metrics.readings.append(lambda: _collect_readings(auditing))
 
 
-def _collect_readings(auditing: "Auditing") -> Iterator[Reading]:
-    yield Reading("audit.spool.bytes", auditing.spool.size)
+def _collect_readings(auditing: "Auditing") -> Iterator[MetricReading]:
+    yield MetricReading("audit.spool.bytes", auditing.spool.size)
     for feeder in auditing.feeders:
-        yield Reading("audit.device.lag", feeder.lag_seconds, (("device", feeder.path),))
+        yield MetricReading("audit.device.lag", feeder.lag_seconds, (("device", feeder.path),))

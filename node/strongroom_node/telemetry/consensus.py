@@ -4,16 +4,16 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_cluster.stats import Ring
-from strongroom_node.ha.cluster import Cluster
+from strongroom_cluster.stats import ObservationRing
+from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.telemetry.metrics import Metrics, Reading
+from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import Labels, WatchedCounter, WatchedSummary
 
 _MILLISECONDS: Final = 1000.0
 
 
-def watch_consensus(cluster: Cluster, is_active: Callable[[], bool], metrics: Metrics) -> None:
+def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], metrics: Metrics) -> None:
     """Register this node's Raft metrics, including those of its peers while it is active."""
     store = cluster.store
     stats = store.log.stats
@@ -50,48 +50,48 @@ def watch_consensus(cluster: Cluster, is_active: Callable[[], bool], metrics: Me
     metrics.readings.append(lambda: _collect_readings(cluster, store, is_active()))
 
 
-def _collect_readings(cluster: Cluster, store: RaftStore, is_active: bool) -> Iterator[Reading]:
+def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -> Iterator[MetricReading]:
     """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
     log = store.log
-    yield Reading("ha.rpc.client.forward.in_flight", store.peering.forwarded_waiting)
-    yield Reading("ha.rpc.server.forward.in_flight", store.peering.forwarded_running)
-    yield Reading("raft.apply.waiting", store.group.waiting)
-    yield Reading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
-    yield Reading("raft.disk.full", 1.0 if log.core.space.room else 0.0)
-    yield Reading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))
-    yield Reading("raft.peers", len(log.members.addresses))
-    yield Reading("raft_storage.stats.commit_index", log.core.raft.commit_index)
-    yield Reading("raft_storage.stats.fsm_pending", max(0, log.core.raft.commit_index - log.applied_index))
+    yield MetricReading("ha.rpc.client.forward.in_flight", store.peering.forwarded_waiting)
+    yield MetricReading("ha.rpc.server.forward.in_flight", store.peering.forwarded_running)
+    yield MetricReading("raft.apply.waiting", store.group.waiting)
+    yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
+    yield MetricReading("raft.disk.full", 1.0 if log.core.space.room else 0.0)
+    yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))
+    yield MetricReading("raft.peers", len(log.members.addresses))
+    yield MetricReading("raft_storage.stats.commit_index", log.core.raft.commit_index)
+    yield MetricReading("raft_storage.stats.fsm_pending", max(0, log.core.raft.commit_index - log.applied_index))
     for peer, traffic in log.stats.traffic.items():
         labels = (("peer_id", peer),)
-        yield Reading("raft.transport.dropped", traffic.dropped, labels)
-        yield Reading("raft.transport.received.bytes", traffic.bytes_received, labels)
-        yield Reading("raft.transport.received.messages", traffic.messages_received, labels)
-        yield Reading("raft.transport.sent.bytes", traffic.bytes_sent, labels)
-        yield Reading("raft.transport.sent.messages", traffic.messages_sent, labels)
+        yield MetricReading("raft.transport.dropped", traffic.dropped, labels)
+        yield MetricReading("raft.transport.received.bytes", traffic.bytes_received, labels)
+        yield MetricReading("raft.transport.received.messages", traffic.messages_received, labels)
+        yield MetricReading("raft.transport.sent.bytes", traffic.bytes_sent, labels)
+        yield MetricReading("raft.transport.sent.messages", traffic.messages_sent, labels)
     if is_active:
         yield from _collect_member_readings(cluster, store)
     if not store.barrier.is_sealed:
-        yield from of_snapshots(cluster.auto_snapshots)
+        yield from collect_snapshot_metrics(cluster.auto_snapshots)
 
 
-def _collect_member_readings(cluster: Cluster, store: RaftStore) -> Iterable[Reading]:
+def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable[MetricReading]:
     """Yield the follower and autopilot readings, which only the active node has."""
     last_index = store.log.last_index
     for peer in store.log.peers():
         if not peer.is_leader:
             labels: Labels = (("peer_id", peer.node_id),)
             lag = max(0, last_index - peer.last_index)
-            yield Reading("raft_storage.follower.applied_index_delta", lag, labels)
-            yield Reading("raft_storage.follower.last_heartbeat_ms", peer.silence_seconds * _MILLISECONDS, labels)
+            yield MetricReading("raft_storage.follower.applied_index_delta", lag, labels)
+            yield MetricReading("raft_storage.follower.last_heartbeat_ms", peer.silence_seconds * _MILLISECONDS, labels)
     state = cluster.autopilot.state()
-    yield Reading("autopilot.failure_tolerance", state["failure_tolerance"])
-    yield Reading("autopilot.healthy", float(state["healthy"]))
+    yield MetricReading("autopilot.failure_tolerance", state["failure_tolerance"])
+    yield MetricReading("autopilot.healthy", float(state["healthy"]))
     for node_id, server in state["servers"].items():
-        yield Reading("autopilot.node.healthy", float(server["healthy"]), (("node_id", node_id),))
+        yield MetricReading("autopilot.node.healthy", float(server["healthy"]), (("node_id", node_id),))
 
 
-def of_snapshots(schedules: AutoSnapshots) -> Iterable[Reading]:
+def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading]:
     """Yield each schedule's last save time, which is replicated and survives restarts, and its local disk usage."""
     for name in schedules.names():
         schedule = schedules.schedule(name)
@@ -99,15 +99,15 @@ def of_snapshots(schedules: AutoSnapshots) -> Iterable[Reading]:
             continue
         labels = (("snapshot_config_name", name),)
         if ended := int(schedules.outcome(name).ended):
-            yield Reading("autosnapshots.last.success.time", ended, labels)
+            yield MetricReading("autosnapshots.last.success.time", ended, labels)
         if name not in schedules.usage:
             continue
         count, size = schedules.usage[name]
-        yield Reading("autosnapshots.percent.maxspace.used", 100 * size / schedule.local_max_space, labels)
-        yield Reading("autosnapshots.snapshots.in.storage", count, labels)
-        yield Reading("autosnapshots.total.snapshot.size", size, labels)
+        yield MetricReading("autosnapshots.percent.maxspace.used", 100 * size / schedule.local_max_space, labels)
+        yield MetricReading("autosnapshots.snapshots.in.storage", count, labels)
+        yield MetricReading("autosnapshots.total.snapshot.size", size, labels)
 
 
-def _get_latest_value(ring: Ring) -> float:
+def _get_latest_value(ring: ObservationRing) -> float:
     values = ring.newest(1)
     return values[0] if values else 0.0

@@ -5,7 +5,7 @@ from typing import Final
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class MetricDeclaration:
     """A metric declaration. `name` omits the prefix; braces mark parts that come from the mount table."""
 
     name: str
@@ -19,152 +19,186 @@ _SCHEDULE: Final = "snapshot_config_name"
 _SYSTEM: Final = "connection", "mount"
 
 DECLARED: Final = (
-    Declared("audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE,)),
-    Declared(
+    MetricDeclaration(
+        "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE,)
+    ),
+    MetricDeclaration(
         "audit.log_request_failure", "counter", "Requests rejected because their audit record could not be written"
     ),
-    Declared(
+    MetricDeclaration(
         "audit.log_response_failure", "counter", "Responses withheld because their audit record could not be written"
     ),
-    Declared("audit.spool.bytes", "gauge", "Bytes of spooled audit records that await delivery"),
-    Declared("audit.spool.write", "summary", "Milliseconds to write and sync a batch of audit records"),
-    Declared(
+    MetricDeclaration("audit.spool.bytes", "gauge", "Bytes of spooled audit records that await delivery"),
+    MetricDeclaration("audit.spool.write", "summary", "Milliseconds to write and sync a batch of audit records"),
+    MetricDeclaration(
         "autopilot.failure_tolerance",
         "gauge",
         "Voters that can fail without loss of quorum, on the active node",
     ),
-    Declared("autopilot.healthy", "gauge", "1 if every member is healthy, on the active node"),
-    Declared("autopilot.node.healthy", "gauge", "1 if a member is healthy, on the active node", ("node_id",)),
-    Declared("autosnapshots.last.success.time", "gauge", "Unix time of the last automatic snapshot", (_SCHEDULE,)),
-    Declared("autosnapshots.percent.maxspace.used", "gauge", "Percentage of local_max_space in use", (_SCHEDULE,)),
-    Declared("autosnapshots.rotate.duration", "summary", "Milliseconds to delete old snapshots", (_SCHEDULE,)),
-    Declared("autosnapshots.save.duration", "summary", "Milliseconds to save an automatic snapshot", (_SCHEDULE,)),
-    Declared("autosnapshots.save.errors", "counter", "Automatic snapshots that failed", (_SCHEDULE,)),
-    Declared("autosnapshots.snapshot.size", "gauge", "Bytes of the last automatic snapshot", (_SCHEDULE,)),
-    Declared("autosnapshots.snapshots.in.storage", "gauge", "Automatic snapshots that are retained", (_SCHEDULE,)),
-    Declared("autosnapshots.total.snapshot.size", "gauge", "Total bytes of the retained snapshots", (_SCHEDULE,)),
-    Declared("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
-    Declared(
+    MetricDeclaration("autopilot.healthy", "gauge", "1 if every member is healthy, on the active node"),
+    MetricDeclaration("autopilot.node.healthy", "gauge", "1 if a member is healthy, on the active node", ("node_id",)),
+    MetricDeclaration(
+        "autosnapshots.last.success.time", "gauge", "Unix time of the last automatic snapshot", (_SCHEDULE,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.percent.maxspace.used", "gauge", "Percentage of local_max_space in use", (_SCHEDULE,)
+    ),
+    MetricDeclaration("autosnapshots.rotate.duration", "summary", "Milliseconds to delete old snapshots", (_SCHEDULE,)),
+    MetricDeclaration(
+        "autosnapshots.save.duration", "summary", "Milliseconds to save an automatic snapshot", (_SCHEDULE,)
+    ),
+    MetricDeclaration("autosnapshots.save.errors", "counter", "Automatic snapshots that failed", (_SCHEDULE,)),
+    MetricDeclaration("autosnapshots.snapshot.size", "gauge", "Bytes of the last automatic snapshot", (_SCHEDULE,)),
+    MetricDeclaration(
+        "autosnapshots.snapshots.in.storage", "gauge", "Automatic snapshots that are retained", (_SCHEDULE,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.total.snapshot.size", "gauge", "Total bytes of the retained snapshots", (_SCHEDULE,)
+    ),
+    MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
+    MetricDeclaration(
         "connections.change",
         "summary",
         "Milliseconds per operation on an external system",
         (*_SYSTEM, "operation"),
     ),
-    Declared("connections.held_leases", "gauge", "Expired leases that wait for their external system", _SYSTEM),
-    Declared(
+    MetricDeclaration(
+        "connections.held_leases", "gauge", "Expired leases that wait for their external system", _SYSTEM
+    ),
+    MetricDeclaration(
         "connections.refused",
         "counter",
         "Requests rejected because their external system is unreachable or busy",
         _SYSTEM,
     ),
-    Declared(
+    MetricDeclaration(
         "connections.up",
         "gauge",
         "1 if the last call to an external system got a response, on the active node",
         _SYSTEM,
     ),
-    Declared("connections.wait", "summary", "Milliseconds a request is queued for an external system", _SYSTEM),
-    Declared("core.active", "gauge", "1 on the active node", ("cluster",)),
-    Declared("core.handle_login_request", "summary", "Milliseconds to handle a login"),
-    Declared("core.handle_request", "summary", "Milliseconds to handle a request other than a login"),
-    Declared("core.in_flight_requests", "gauge", "Requests in flight", ("cluster",)),
-    Declared("core.leadership_lost", "summary", "Milliseconds this node had been active when it lost leadership"),
-    Declared("core.locked_users", "gauge", "Users locked out after failed logins"),
-    Declared("core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")),
-    Declared("core.step_down", "summary", "Milliseconds to transfer leadership"),
-    Declared("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
-    Declared("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
-    Declared("expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"),
-    Declared("expire.num_leases", "gauge", "Leases"),
-    Declared(
+    MetricDeclaration(
+        "connections.wait", "summary", "Milliseconds a request is queued for an external system", _SYSTEM
+    ),
+    MetricDeclaration("core.active", "gauge", "1 on the active node", ("cluster",)),
+    MetricDeclaration("core.handle_login_request", "summary", "Milliseconds to handle a login"),
+    MetricDeclaration("core.handle_request", "summary", "Milliseconds to handle a request other than a login"),
+    MetricDeclaration("core.in_flight_requests", "gauge", "Requests in flight", ("cluster",)),
+    MetricDeclaration(
+        "core.leadership_lost", "summary", "Milliseconds this node had been active when it lost leadership"
+    ),
+    MetricDeclaration("core.locked_users", "gauge", "Users locked out after failed logins"),
+    MetricDeclaration(
+        "core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")
+    ),
+    MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
+    MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
+    MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
+    MetricDeclaration(
+        "expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"
+    ),
+    MetricDeclaration("expire.num_leases", "gauge", "Leases"),
+    MetricDeclaration(
         "ha.rpc.client.forward", "summary", "Milliseconds to forward a request to the active node and get its response"
     ),
-    Declared(
+    MetricDeclaration(
         "ha.rpc.client.forward.errors", "counter", "Forwarded requests that were rejected or have an unknown outcome"
     ),
-    Declared("ha.rpc.client.forward.in_flight", "gauge", "Requests in flight that this node has forwarded"),
-    Declared("ha.rpc.client.forward.unknown", "counter", "Forwarded requests with an unknown outcome"),
-    Declared(
+    MetricDeclaration("ha.rpc.client.forward.in_flight", "gauge", "Requests in flight that this node has forwarded"),
+    MetricDeclaration("ha.rpc.client.forward.unknown", "counter", "Forwarded requests with an unknown outcome"),
+    MetricDeclaration(
         "ha.rpc.server.forward.in_flight", "gauge", "Requests in flight that other nodes have forwarded to this node"
     ),
-    Declared("identity.num_entities", "gauge", "Entities", ("cluster",)),
-    Declared(
+    MetricDeclaration("identity.num_entities", "gauge", "Entities", ("cluster",)),
+    MetricDeclaration(
         "listener.certificate.begins", "gauge", "Unix time from which a listener's certificate is valid", ("listener",)
     ),
-    Declared(
+    MetricDeclaration(
         "listener.certificate.ends", "gauge", "Unix time at which a listener's certificate expires", ("listener",)
     ),
-    Declared("log.lines.lost", "counter", "Lines that could not be written to the log file"),
-    Declared("postgresql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"),
-    Declared("raft.apply", "counter", "Commands proposed on this node"),
-    Declared("raft.apply.refused", "counter", "Commands rejected without effect"),
-    Declared("raft.apply.undecided", "counter", "Commands with an unknown outcome"),
-    Declared("raft.apply.waiting", "gauge", "Writes that wait to be proposed"),
-    Declared("raft.apply.writes", "summary", "Writes batched into one command"),
-    Declared("raft.commitNumLogs", "gauge", "Entries applied in the latest batch"),
-    Declared("raft.commitTime", "summary", "Milliseconds from proposing a command to its acknowledgement"),
-    Declared("raft.connections.refused", "counter", "Rejected connections to the cluster port"),
-    Declared("raft.disk.full", "gauge", "1 while the journal or store cannot grow, or free space is below the reserve"),
-    Declared("raft.fsm.apply", "summary", "Milliseconds to apply a batch of entries"),
-    Declared("raft.leader.dispatchLog", "summary", "Milliseconds to write and sync the journal"),
-    Declared("raft.leader.dispatchNumLogs", "gauge", "Entries in the latest sync"),
-    Declared(
+    MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
+    MetricDeclaration(
+        "postgresql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"
+    ),
+    MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
+    MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),
+    MetricDeclaration("raft.apply.undecided", "counter", "Commands with an unknown outcome"),
+    MetricDeclaration("raft.apply.waiting", "gauge", "Writes that wait to be proposed"),
+    MetricDeclaration("raft.apply.writes", "summary", "Writes batched into one command"),
+    MetricDeclaration("raft.commitNumLogs", "gauge", "Entries applied in the latest batch"),
+    MetricDeclaration("raft.commitTime", "summary", "Milliseconds from proposing a command to its acknowledgement"),
+    MetricDeclaration("raft.connections.refused", "counter", "Rejected connections to the cluster port"),
+    MetricDeclaration(
+        "raft.disk.full", "gauge", "1 while the journal or store cannot grow, or free space is below the reserve"
+    ),
+    MetricDeclaration("raft.fsm.apply", "summary", "Milliseconds to apply a batch of entries"),
+    MetricDeclaration("raft.leader.dispatchLog", "summary", "Milliseconds to write and sync the journal"),
+    MetricDeclaration("raft.leader.dispatchNumLogs", "gauge", "Entries in the latest sync"),
+    MetricDeclaration(
         "raft.leader.lastContact",
         "summary",
         "Milliseconds since the other voters responded, sampled every second on the active node",
     ),
-    Declared("raft.peers", "gauge", "Cluster members"),
-    Declared("raft.read.refused", "counter", "Reads rejected because this node could not obtain a read index"),
-    Declared("raft.read.time", "summary", "Milliseconds a read waits for its read index"),
-    Declared("raft.replication.installSnapshot", "summary", "Milliseconds to send a snapshot to a follower"),
-    Declared("raft.rpc.installSnapshot", "summary", "Milliseconds to receive a snapshot from the leader"),
-    Declared("raft.state.candidate", "counter", "Elections this node has started"),
-    Declared("raft.state.follower", "counter", "Leaders this node has followed"),
-    Declared("raft.state.leader", "counter", "Elections this node has won"),
-    Declared("raft.transition.heartbeat_timeout", "counter", "Election timeouts without contact from a leader"),
-    Declared(
+    MetricDeclaration("raft.peers", "gauge", "Cluster members"),
+    MetricDeclaration("raft.read.refused", "counter", "Reads rejected because this node could not obtain a read index"),
+    MetricDeclaration("raft.read.time", "summary", "Milliseconds a read waits for its read index"),
+    MetricDeclaration("raft.replication.installSnapshot", "summary", "Milliseconds to send a snapshot to a follower"),
+    MetricDeclaration("raft.rpc.installSnapshot", "summary", "Milliseconds to receive a snapshot from the leader"),
+    MetricDeclaration("raft.state.candidate", "counter", "Elections this node has started"),
+    MetricDeclaration("raft.state.follower", "counter", "Leaders this node has followed"),
+    MetricDeclaration("raft.state.leader", "counter", "Elections this node has won"),
+    MetricDeclaration(
+        "raft.transition.heartbeat_timeout", "counter", "Election timeouts without contact from a leader"
+    ),
+    MetricDeclaration(
         "raft.transition.leader_lease_timeout",
         "counter",
         "Times this node stepped down because it lost its quorum",
     ),
-    Declared(
+    MetricDeclaration(
         "raft.transport.dropped", "counter", "Messages dropped because the peer had stopped reading", ("peer_id",)
     ),
-    Declared("raft.transport.received.bytes", "counter", "Bytes of Raft messages received from a peer", ("peer_id",)),
-    Declared("raft.transport.received.messages", "counter", "Raft messages received from a peer", ("peer_id",)),
-    Declared("raft.transport.sent.bytes", "counter", "Bytes of Raft messages sent to a peer", ("peer_id",)),
-    Declared("raft.transport.sent.messages", "counter", "Raft messages sent to a peer", ("peer_id",)),
-    Declared("raft.verify_leader", "counter", "Quorum rounds that confirmed leadership for reads"),
-    Declared(
+    MetricDeclaration(
+        "raft.transport.received.bytes", "counter", "Bytes of Raft messages received from a peer", ("peer_id",)
+    ),
+    MetricDeclaration(
+        "raft.transport.received.messages", "counter", "Raft messages received from a peer", ("peer_id",)
+    ),
+    MetricDeclaration("raft.transport.sent.bytes", "counter", "Bytes of Raft messages sent to a peer", ("peer_id",)),
+    MetricDeclaration("raft.transport.sent.messages", "counter", "Raft messages sent to a peer", ("peer_id",)),
+    MetricDeclaration("raft.verify_leader", "counter", "Quorum rounds that confirmed leadership for reads"),
+    MetricDeclaration(
         "raft_storage.follower.applied_index_delta",
         "gauge",
         "Entries that a member has not acknowledged, on the active node",
         ("peer_id",),
     ),
-    Declared(
+    MetricDeclaration(
         "raft_storage.follower.last_heartbeat_ms",
         "gauge",
         "Milliseconds since a member responded, on the active node",
         ("peer_id",),
     ),
-    Declared("raft_storage.stats.applied_index", "gauge", "Index of the last change applied"),
-    Declared("raft_storage.stats.commit_index", "gauge", "Index of the latest entry known to be committed"),
-    Declared("raft_storage.stats.fsm_pending", "gauge", "Entries committed and not applied"),
-    Declared("route.{operation}.{mount}", "summary", "Milliseconds to handle a request, by operation and mount"),
-    Declared("runtime.alloc_bytes", "gauge", "Resident memory of all processes of the node"),
-    Declared("runtime.num_goroutines", "gauge", "Event loop tasks and threads"),
-    Declared("runtime.sys_bytes", "gauge", "Address space of all processes of the node"),
-    Declared("runtime.total_gc_pause_ns", "gauge", "Nanoseconds spent in garbage collection"),
-    Declared("runtime.total_gc_runs", "gauge", "Garbage collection runs"),
-    Declared("seal.decrypt", "counter", "Calls to the seal to unwrap a key"),
-    Declared("seal.decrypt.error", "counter", "Failed calls to the seal to unwrap a key"),
-    Declared("seal.decrypt.time", "summary", "Milliseconds for the seal to unwrap a key"),
-    Declared("seal.encrypt", "counter", "Calls to the seal to wrap a key"),
-    Declared("seal.encrypt.error", "counter", "Failed calls to the seal to wrap a key"),
-    Declared("seal.encrypt.time", "summary", "Milliseconds for the seal to wrap a key"),
-    Declared("seal.unreachable.time", "gauge", "Milliseconds for which the seal has been unhealthy"),
-    Declared("token.count", "gauge", "Service tokens", ("cluster",)),
-    Declared(
+    MetricDeclaration("raft_storage.stats.applied_index", "gauge", "Index of the last change applied"),
+    MetricDeclaration("raft_storage.stats.commit_index", "gauge", "Index of the latest entry known to be committed"),
+    MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed and not applied"),
+    MetricDeclaration(
+        "route.{operation}.{mount}", "summary", "Milliseconds to handle a request, by operation and mount"
+    ),
+    MetricDeclaration("runtime.alloc_bytes", "gauge", "Resident memory of all processes of the node"),
+    MetricDeclaration("runtime.num_goroutines", "gauge", "Event loop tasks and threads"),
+    MetricDeclaration("runtime.sys_bytes", "gauge", "Address space of all processes of the node"),
+    MetricDeclaration("runtime.total_gc_pause_ns", "gauge", "Nanoseconds spent in garbage collection"),
+    MetricDeclaration("runtime.total_gc_runs", "gauge", "Garbage collection runs"),
+    MetricDeclaration("seal.decrypt", "counter", "Calls to the seal to unwrap a key"),
+    MetricDeclaration("seal.decrypt.error", "counter", "Failed calls to the seal to unwrap a key"),
+    MetricDeclaration("seal.decrypt.time", "summary", "Milliseconds for the seal to unwrap a key"),
+    MetricDeclaration("seal.encrypt", "counter", "Calls to the seal to wrap a key"),
+    MetricDeclaration("seal.encrypt.error", "counter", "Failed calls to the seal to wrap a key"),
+    MetricDeclaration("seal.encrypt.time", "summary", "Milliseconds for the seal to wrap a key"),
+    MetricDeclaration("seal.unreachable.time", "gauge", "Milliseconds for which the seal has been unhealthy"),
+    MetricDeclaration("token.count", "gauge", "Service tokens", ("cluster",)),
+    MetricDeclaration(
         "token.creation",
         "counter",
         "Tokens created, excluding wrapped ones",

@@ -12,43 +12,43 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from strongroom_node.telemetry.series import INTERVAL_SECONDS, QUANTILES, Interval, Labels
+from strongroom_node.telemetry.series import INTERVAL_SECONDS, QUANTILES, IntervalStats, Labels
 
 _OUTSIDE: Final = re.compile(r"[^a-zA-Z0-9_:]")
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class MetricPoint:
     """One series of a metric. Gauges and counters have a `value`, summaries a count, a sum and quantiles."""
 
     labels: Labels = ()
     value: float = 0.0
     count: int = 0
     quantiles: Sequence[float] = ()
-    interval: Interval = field(default_factory=Interval)
+    interval: IntervalStats = field(default_factory=IntervalStats)
 
 
 @dataclass(frozen=True, slots=True)
-class Family:
+class MetricFamily:
     """All series of one metric. `name` is dot-separated; `kind` is gauge, counter or summary."""
 
     name: str
     kind: str
     help: str
-    points: Sequence[Point]
+    points: Sequence[MetricPoint]
 
 
-def flat_name(name: str) -> str:
+def to_prometheus_name(name: str) -> str:
     """Convert a name such as `vault.core.unsealed` to a valid Prometheus metric name."""
     flat = _OUTSIDE.sub("_", name)
     return f"_{flat}" if flat[:1].isdigit() else flat
 
 
-def prometheus_text(families: Iterable[Family]) -> str:
+def render_prometheus(families: Iterable[MetricFamily]) -> str:
     """Render metrics in the Prometheus text format 0.0.4."""
     lines: list[str] = []
     for family in sorted(families, key=lambda family: family.name):
-        name = flat_name(family.name)
+        name = to_prometheus_name(family.name)
         lines += [f"# HELP {name} {_escape_help(family.help)}", f"# TYPE {name} {family.kind}"]
         for point in family.points:
             if family.kind != "summary":
@@ -61,7 +61,7 @@ def prometheus_text(families: Iterable[Family]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def json_summary(families: Iterable[Family], at: float) -> bytes:
+def render_json_summary(families: Iterable[MetricFamily], at: float) -> bytes:
     """Render the last interval in the JSON format of `GET sys/metrics`."""
     gauges: list[dict[str, Any]] = []
     counters: list[dict[str, Any]] = []
@@ -85,7 +85,7 @@ def json_summary(families: Iterable[Family], at: float) -> bytes:
     return json.dumps(body).encode()
 
 
-def _format_aggregate(name: str, interval: Interval, labels: dict[str, str]) -> dict[str, Any]:
+def _format_aggregate(name: str, interval: IntervalStats, labels: dict[str, str]) -> dict[str, Any]:
     return {
         "Name": name,
         "Count": interval.count,

@@ -10,8 +10,8 @@ from typing import Any, Final, TextIO
 
 import structlog
 
-from strongroom_node.telemetry.log_file import LogFile, log_path
-from strongroom_node.telemetry.log_format import FORMATS, Entry, exception_text
+from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
+from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
 LEVELS: Final[Mapping[str, int]] = {"trace": 0, "debug": 10, "info": 20, "warn": 30, "error": 40}
 _OTHER_WORDS: Final = {"warning": "warn", "err": "error", "notice": "info"}
@@ -41,14 +41,14 @@ class LogSettings:
     rotate_files_max: int = 0
 
 
-def level_named(text: str) -> str | None:
+def parse_level(text: str) -> str | None:
     """Return the level for any of Vault's level names, or None if the name is unknown."""
     word = text.strip().lower()
     word = _OTHER_WORDS.get(word, word)
     return word if word in LEVELS else None
 
 
-def logger_name(given: str) -> str:
+def get_display_name(given: str) -> str:
     """Return a logger's display name: its package, or a name under `storage` for the storage and cluster layers."""
     parts = given.split(".")
     if parts[0] == "strongroom_node" and len(parts) > 1:
@@ -63,7 +63,7 @@ class _Named:
 
     __slots__ = ("log", "name")
 
-    def __init__(self, log: "Log", name: str) -> None:
+    def __init__(self, log: "ServerLog", name: str) -> None:
         self.log, self.name = log, name
 
 
@@ -104,7 +104,7 @@ class _Logger(structlog.BoundLoggerBase):
             self._proxy_to_logger(level, event, **fields)
 
 
-class Log:
+class ServerLog:
     """The log of a node. `install` makes it the log of the process."""
 
     def __init__(
@@ -118,12 +118,12 @@ class Log:
         self._names: dict[str, None] = dict.fromkeys(NAMES)
         self._numbers: dict[str, int] = {}
         self._format = FORMATS[settings.format]
-        self._taps: dict[Callable[[Entry], None], int] = {}
+        self._taps: dict[Callable[[LogMessage], None], int] = {}
         self._tapped = _NOBODY
         self._file: LogFile | None = None
         if settings.file:
             self._file = LogFile(
-                log_path(settings.file),
+                resolve_log_path(settings.file),
                 settings.rotate_bytes,
                 settings.rotate_seconds,
                 settings.rotate_files_max,
@@ -180,7 +180,7 @@ class Log:
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a message to every output and listener whose threshold it meets. Never raises."""
-        entry, number = Entry(self._now(), level, name, event, fields), LEVELS[level]
+        entry, number = LogMessage(self._now(), level, name, event, fields), LEVELS[level]
         for tap, least in tuple(self._taps.items()):
             if number >= least:
                 tap(entry)
@@ -195,7 +195,7 @@ class Log:
         if self._file is not None:
             self._file.write(line)
 
-    def tap(self, listener: Callable[[Entry], None], level: str) -> Callable[[], None]:
+    def tap(self, listener: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
         """Call `listener` with every message at or above `level`, and return a function that unsubscribes it.
 
         The listener also receives messages below the configured log level. It may be called from any thread.
@@ -232,25 +232,25 @@ class Log:
             processors=[_format_exc_info, self._finish],
             wrapper_class=_Logger,
             context_class=dict,
-            logger_factory=lambda *names: _Named(self, logger_name(names[0] if names else "")),
+            logger_factory=lambda *names: _Named(self, get_display_name(names[0] if names else "")),
             cache_logger_on_first_use=False,
         )
         root = logging.getLogger()
-        root.handlers[:] = [_Bridge(self)]
+        root.handlers[:] = [_StdlibBridge(self)]
         root.setLevel(logging.WARNING)
 
     def uninstall(self) -> None:
         """Undo `install`."""
         structlog.reset_defaults()
         root = logging.getLogger()
-        root.handlers[:] = [handler for handler in root.handlers if not isinstance(handler, _Bridge)]
+        root.handlers[:] = [handler for handler in root.handlers if not isinstance(handler, _StdlibBridge)]
 
     def watch(self, loop: asyncio.AbstractEventLoop) -> None:
         """Log unhandled event loop exceptions by type and location. asyncio's handler would print their messages."""
 
         def handle(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
             error = context.get("exception")
-            fields = {} if error is None else {"trace": exception_text(error)}
+            fields = {} if error is None else {"trace": format_exception(error)}
             self.write("error", "server", "unhandled failure in the event loop", fields)
 
         loop.set_exception_handler(handle)
@@ -267,15 +267,15 @@ def _format_exc_info(_logger: Any, _method: str, fields: structlog.typing.EventD
     if info:
         error = info if isinstance(info, BaseException) else info[1] if isinstance(info, tuple) else sys.exc_info()[1]
         if error is not None:
-            fields["trace"] = exception_text(error)
+            fields["trace"] = format_exception(error)
     fields.pop("stack_info", None)
     return fields
 
 
-class _Bridge(logging.Handler):
+class _StdlibBridge(logging.Handler):
     """A handler that forwards library messages under their top-level logger name."""
 
-    def __init__(self, log: Log) -> None:
+    def __init__(self, log: ServerLog) -> None:
         super().__init__()
         self._log = log
 
@@ -284,7 +284,7 @@ class _Bridge(logging.Handler):
         level = "error" if record.levelno >= logging.ERROR else "warn" if record.levelno >= logging.WARNING else "info"
         fields: dict[str, Any] = {}
         if record.exc_info and record.exc_info[1] is not None:
-            fields["trace"] = exception_text(record.exc_info[1])
+            fields["trace"] = format_exception(record.exc_info[1])
         name = record.name.split(".")[0]
         if LEVELS[level] >= self._log.number_of(name):
             self._log.write(level, name, str(record.msg) if fields else record.getMessage(), fields)

@@ -11,7 +11,7 @@ _DEFAULT_NAME: Final = "vault.log"
 _NANOSECONDS: Final = 1_000_000_000
 
 
-def log_path(configured: str) -> Path:
+def resolve_log_path(configured: str) -> Path:
     """Return the log file's path.
 
     A directory (trailing slash) gets `vault.log`; a name without a suffix gets `.log`.

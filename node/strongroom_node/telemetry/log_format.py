@@ -31,7 +31,7 @@ LABELS: Final[Mapping[str, str]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class LogMessage:
     """A log message. `at` is in Unix seconds, and `level` is one of the five level names."""
 
     at: float
@@ -41,7 +41,7 @@ class Entry:
     fields: Mapping[str, Any]
 
 
-def standard_line(entry: Entry) -> str:
+def format_standard_line(entry: LogMessage) -> str:
     """Format an entry as `TIME [LEVEL] name: event: key=value`, followed by a newline."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     name = f" {_format_value(entry.name)}:" if entry.name else ""
@@ -50,7 +50,7 @@ def standard_line(entry: Entry) -> str:
     return f"{moment} {LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
 
 
-def json_line(entry: Entry) -> str:
+def format_json_line(entry: LogMessage) -> str:
     """Format an entry as a line of JSON with `@level`, `@message`, `@module` and `@timestamp`."""
     moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
     made: dict[str, Any] = {"@level": entry.level, "@message": _sanitize_value(entry.event), "@timestamp": moment}
@@ -61,10 +61,10 @@ def json_line(entry: Entry) -> str:
     return json.dumps(made, separators=(",", ":"), sort_keys=True) + "\n"
 
 
-FORMATS: Final[Mapping[str, Callable[[Entry], str]]] = {"standard": standard_line, "json": json_line}
+FORMATS: Final[Mapping[str, Callable[[LogMessage], str]]] = {"standard": format_standard_line, "json": format_json_line}
 
 
-def exception_text(error: BaseException) -> str:
+def format_exception(error: BaseException) -> str:
     """Format an exception chain by type and location: `KeyError at store.py:12 get < pipeline.py:40 handle`."""
     parts: list[str] = []
     seen: BaseException | None = error
@@ -86,7 +86,7 @@ def _format_frames(traceback: TracebackType | None) -> str:
 def _sanitize_value(value: Any) -> str:
     """Convert a value to a bounded string with tokens redacted. Bytes are replaced by their length."""
     if isinstance(value, BaseException):
-        return exception_text(value)
+        return format_exception(value)
     if isinstance(value, bytes | bytearray | memoryview):
         return f"<{len(value)} bytes>"
     text = value if isinstance(value, str) else repr(value)

@@ -16,9 +16,15 @@ from typing import Final
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry.declared import DECLARED
-from strongroom_node.telemetry.exposition import Family, Point, flat_name, json_summary, prometheus_text
-from strongroom_node.telemetry.processes import process_text
-from strongroom_node.telemetry.series import Counter, Labels, Many, Summary, WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.exposition import (
+    MetricFamily,
+    MetricPoint,
+    render_json_summary,
+    render_prometheus,
+    to_prometheus_name,
+)
+from strongroom_node.telemetry.processes import render_process_metrics
+from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Summary, WatchedCounter, WatchedSummary
 
 PROMETHEUS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _BY_NAME: Final = {declared.name: declared for declared in DECLARED}
@@ -53,7 +59,7 @@ class MetricsSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class MetricReading:
     """The current value of a gauge or counter. `name` must be declared."""
 
     name: str
@@ -77,17 +83,17 @@ class Metrics:
         self._now = now
         self._cluster = cluster
         self._pids = pids
-        self.readings: list[Callable[[], Iterable[Reading]]] = []
-        self.usage: list[Reading] = []
+        self.readings: list[Callable[[], Iterable[MetricReading]]] = []
+        self.usage: list[MetricReading] = []
         """Cached results of the latest count of tokens, leases and entities, which is slow."""
         self.watched: list[tuple[str, WatchedCounter | WatchedSummary]] = []
         """Series that other components maintain, with their declared names."""
         self._requests = Summary()
         self._logins = Summary()
         limit = self.settings.series_max
-        self._routes: Many[tuple[str, str], Summary] = Many(Summary, limit)
-        self._counters: dict[str, Many[Labels, Counter]] = defaultdict(lambda: Many(Counter, limit))
-        self._summaries: dict[str, Many[Labels, Summary]] = defaultdict(lambda: Many(Summary, limit))
+        self._routes: BoundedSeries[tuple[str, str], Summary] = BoundedSeries(Summary, limit)
+        self._counters: dict[str, BoundedSeries[Labels, Counter]] = defaultdict(lambda: BoundedSeries(Counter, limit))
+        self._summaries: dict[str, BoundedSeries[Labels, Summary]] = defaultdict(lambda: BoundedSeries(Summary, limit))
         self._gauges: dict[str, dict[Labels, float]] = defaultdict(dict)
 
     # --- counting
@@ -137,7 +143,7 @@ class Metrics:
         self.counter(
             "token.creation",
             auth_method=method,
-            creation_ttl=ttl_bucket(ttl_seconds),
+            creation_ttl=choose_ttl_bucket(ttl_seconds),
             mount_point=mount_path,
             namespace="root",
             token_type=token_type,
@@ -190,7 +196,7 @@ class Metrics:
 
     # --- reading
 
-    def families(self) -> list[Family]:
+    def families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
         shown = []
         for family in self._collect_families():
@@ -200,7 +206,7 @@ class Metrics:
             if family.kind == "gauge" and self.settings.hostname:
                 name = f"{self.settings.prefix}.{self.settings.hostname}.{family.name}"
             points = [self._add_host_label(point) for point in family.points]
-            shown.append(Family(name, family.kind, family.help, points))
+            shown.append(MetricFamily(name, family.kind, family.help, points))
         return shown
 
     def render(self, wanted: str, accept: str = "") -> EncodedResponse:
@@ -213,14 +219,14 @@ class Metrics:
         if wanted == "prometheus":
             if not self.settings.prometheus_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
-            text = prometheus_text(self.families()) + process_text(self._pids())
+            text = render_prometheus(self.families()) + render_process_metrics(self._pids())
             return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
         if wanted:
             shown = json.dumps(wanted[:64])
             return EncodedResponse(400, f"metric response format {shown} unknown".encode(), "text/plain")
-        return EncodedResponse(200, json_summary(self.families(), self._now()))
+        return EncodedResponse(200, render_json_summary(self.families(), self._now()))
 
-    def _collect_families(self) -> Iterator[Family]:
+    def _collect_families(self) -> Iterator[MetricFamily]:
         yield self._build_summary_family("core.handle_request", self._requests)
         yield self._build_summary_family("core.handle_login_request", self._logins)
         routes: dict[str, list[Summary]] = {}
@@ -229,9 +235,9 @@ class Metrics:
         declared = _BY_NAME["route.{operation}.{mount}"]
         seen: set[str] = set()
         for name, some in routes.items():
-            if flat_name(name) not in seen:  # distinct mount paths may map to the same Prometheus name
-                seen.add(flat_name(name))
-                yield Family(name, "summary", declared.help, [_build_summary_point(some[0])])
+            if to_prometheus_name(name) not in seen:  # distinct mount paths may map to the same Prometheus name
+                seen.add(to_prometheus_name(name))
+                yield MetricFamily(name, "summary", declared.help, [_build_summary_point(some[0])])
         for name, summaries in self._summaries.items():
             yield self._build_family(
                 name, [_build_summary_point(series, labels) for labels, series in summaries.kept.items()]
@@ -245,32 +251,32 @@ class Metrics:
                 _build_summary_point(watched) if isinstance(watched, WatchedSummary) else _build_counter_point(watched)
             )
             yield self._build_family(name, [point])
-        gauges = {name: [Point(*item) for item in values.items()] for name, values in self._gauges.items()}
+        gauges = {name: [MetricPoint(*item) for item in values.items()] for name, values in self._gauges.items()}
         for reading in self._collect_readings():
-            gauges.setdefault(reading.name, []).append(Point(reading.labels, reading.value))
+            gauges.setdefault(reading.name, []).append(MetricPoint(reading.labels, reading.value))
         for name, points in gauges.items():
             yield self._build_family(name, points)
 
-    def _collect_readings(self) -> Iterator[Reading]:
+    def _collect_readings(self) -> Iterator[MetricReading]:
         for read in self.readings:
             yield from read()
         yield from self.usage
 
-    def _build_family(self, name: str, points: list[Point]) -> Family:
+    def _build_family(self, name: str, points: list[MetricPoint]) -> MetricFamily:
         declared = _BY_NAME[name]
         if "cluster" in declared.labels:
             cluster = ("cluster", self._cluster())
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
-        return Family(name, declared.kind, declared.help, points)
+        return MetricFamily(name, declared.kind, declared.help, points)
 
-    def _build_summary_family(self, name: str, series: Summary | WatchedSummary) -> Family:
+    def _build_summary_family(self, name: str, series: Summary | WatchedSummary) -> MetricFamily:
         return self._build_family(name, [_build_summary_point(series)])
 
-    def _add_host_label(self, point: Point) -> Point:
+    def _add_host_label(self, point: MetricPoint) -> MetricPoint:
         if not self.settings.host_label:
             return point
         labels = (*point.labels, ("host", self.settings.host_label))
-        return Point(labels, point.value, point.count, point.quantiles, point.interval)
+        return MetricPoint(labels, point.value, point.count, point.quantiles, point.interval)
 
     def _is_allowed(self, name: str) -> bool:
         """Apply the prefix filters to a name. The longest matching prefix wins."""
@@ -281,12 +287,12 @@ class Metrics:
         return allowed
 
 
-def ttl_bucket(seconds: float) -> str:
+def choose_ttl_bucket(seconds: float) -> str:
     """Return the label of the smallest of Vault's TTL buckets that contains a TTL."""
     return next((name for bound, name in _TTL_BUCKETS if seconds <= bound), "+Inf")
 
 
-def own_hostname() -> str:
+def get_hostname() -> str:
     """Return the hostname, which may be empty."""
     return socket.gethostname()
 
@@ -299,9 +305,9 @@ def _normalize_labels(name: str, given: dict[str, str]) -> Labels:
     return tuple(sorted(given.items()))
 
 
-def _build_summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> Point:
-    return Point(labels, series.total, series.count, series.quantiles(), series.interval)
+def _build_summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> MetricPoint:
+    return MetricPoint(labels, series.total, series.count, series.quantiles(), series.interval)
 
 
-def _build_counter_point(series: Counter | WatchedCounter, labels: Labels = ()) -> Point:
-    return Point(labels, series.value, interval=series.interval)
+def _build_counter_point(series: Counter | WatchedCounter, labels: Labels = ()) -> MetricPoint:
+    return MetricPoint(labels, series.value, interval=series.interval)

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Final
 
-from strongroom_node.telemetry.log import Log
-from strongroom_node.telemetry.log_format import Entry
+from strongroom_node.telemetry.log import ServerLog
+from strongroom_node.telemetry.log_format import LogMessage
 
 LINES_MAX: Final = 4096
 """Lines buffered for a slow client: about a second on a busy server that logs each request.
@@ -19,10 +19,12 @@ SILENCE_SECONDS: Final = 1.0
 """Idle time after which an empty chunk is yielded, so that the connection can be checked."""
 
 
-class Following:
+class LogStream:
     """A stream of new log lines. `changed` is called when it subscribes to the log or unsubscribes."""
 
-    def __init__(self, log: Log, level: str, render: Callable[[Entry], str], changed: Callable[[], None]) -> None:
+    def __init__(
+        self, log: ServerLog, level: str, render: Callable[[LogMessage], str], changed: Callable[[], None]
+    ) -> None:
         """Set up the stream. Buffering starts only when the first chunk is requested."""
         self._log, self._level, self._render, self._changed = log, level, render, changed
         self._lines: deque[str] = deque()
@@ -51,14 +53,16 @@ class Following:
             self._leave = None
             self._changed()
 
-    def _buffer_entry(self, entry: Entry) -> None:
+    def _buffer_entry(self, entry: LogMessage) -> None:
         """Buffer a line, or count it as dropped if the buffer is full. May be called from any thread."""
         count = len(self._lines)
         if count >= LINES_MAX:
             self._dropped += 1
             return
         if self._dropped:
-            missing = Entry(entry.at, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped})
+            missing = LogMessage(
+                entry.at, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped}
+            )
             self._lines.append(self._render(missing))
             self._dropped = 0
         self._lines.append(self._render(entry))

@@ -13,7 +13,7 @@ _VARINT: Final = 0
 _BYTES: Final = 2
 
 
-class Place(NamedTuple):
+class StackFrame(NamedTuple):
     """A stack frame: a function and its current line."""
 
     function: str
@@ -21,7 +21,7 @@ class Place(NamedTuple):
     line: int = 0
 
 
-Stack = tuple[Place, ...]
+Stack = tuple[StackFrame, ...]
 """Stack frames, innermost first."""
 
 
@@ -36,7 +36,7 @@ class Profile:
     duration_nanoseconds: int = 0
 
 
-def as_text(profile: Profile) -> str:
+def format_text(profile: Profile) -> str:
     """Format the stacks as text, highest values first."""
     lines = [" ".join(f"{name}/{unit}" for name, unit in profile.kinds)]
     for stack, values in sorted(profile.stacks.items(), key=lambda item: (item[1][::-1], item[0]), reverse=True):
@@ -45,11 +45,11 @@ def as_text(profile: Profile) -> str:
     return "\n".join(lines) + "\n"
 
 
-def as_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
+def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
     """Encode a gzip-compressed `Profile` message. `at_nanoseconds` is Unix time."""
     texts: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
-    places: dict[Place, int] = {}
+    places: dict[StackFrame, int] = {}
 
     def text(given: str) -> int:
         return texts.setdefault(given, len(texts))

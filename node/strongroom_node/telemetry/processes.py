@@ -14,7 +14,7 @@ _OF_ONE: Final = frozenset({"process_start_time_seconds", "process_max_fds"})
 """Metrics that must not be summed across processes."""
 
 
-def memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
+def read_memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
     """Return the total virtual and resident memory, skipping processes that have exited."""
     total = resident = 0
     for pid in pids:
@@ -27,7 +27,7 @@ def memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
     return total, resident
 
 
-def process_text(pids: Iterable[int]) -> str:
+def render_process_metrics(pids: Iterable[int]) -> str:
     """Render the Prometheus `process_*` metrics: CPU seconds, memory and open files. The first PID is the parent.
 
     The CPU time of exited children is included, because a decrease would look like a counter reset.

@@ -14,29 +14,29 @@ from pathlib import PurePath
 from types import CodeType, CoroutineType, FrameType
 from typing import Any, Final
 
-from strongroom_node.telemetry.pprof import Place, Profile, Stack
+from strongroom_node.telemetry.pprof import Profile, Stack, StackFrame
 
-PERIOD_SECONDS: Final = 0.01
+SAMPLE_INTERVAL_SECONDS: Final = 0.01
 """The sampling period, the same as in Go."""
 
 _DEPTH_MAX: Final = 128
 _TYPES_MAX: Final = 500
 
 
-def running_stacks() -> Profile:
+def profile_tasks_and_threads() -> Profile:
     """Profile the stacks of all threads and of all tasks on this event loop."""
     found = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
     found.update(_capture_stack(frame) for frame in _get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
-def thread_stacks() -> Profile:
+def profile_threads() -> Profile:
     """Profile the stacks of all threads."""
     found = Counter(_capture_stack(frame) for frame in _get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
 
 
-def objects() -> Profile:
+def profile_heap() -> Profile:
     """Profile the objects that the garbage collector tracks, by type. Sizes are shallow."""
     counts: Counter[type[Any]] = Counter()
     sizes: Counter[type[Any]] = Counter()
@@ -45,19 +45,19 @@ def objects() -> Profile:
         counts[kind] += 1
         sizes[kind] += sys.getsizeof(each, 0)
     stacks: dict[Stack, tuple[int, ...]] = {
-        (Place(f"{kind.__module__}.{kind.__qualname__}"),): (counts[kind], size)
+        (StackFrame(f"{kind.__module__}.{kind.__qualname__}"),): (counts[kind], size)
         for kind, size in sizes.most_common(_TYPES_MAX)
     }
     return Profile((("inuse_objects", "count"), ("inuse_space", "bytes")), stacks)
 
 
-def processor_use(seconds: float, is_over: threading.Event) -> Profile:
+def profile_cpu(seconds: float, is_over: threading.Event) -> Profile:
     """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `is_over` is set."""
     looks: Counter[Stack] = Counter()
     used: Counter[Stack] = Counter()
     before: dict[int, int] = {}
     began, own = time.monotonic_ns(), threading.get_ident()
-    while time.monotonic_ns() < began + seconds * 1e9 and not is_over.wait(PERIOD_SECONDS):
+    while time.monotonic_ns() < began + seconds * 1e9 and not is_over.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
             spent = _read_cpu_time(thread)
             gained = spent - before.get(thread, spent)
@@ -69,7 +69,7 @@ def processor_use(seconds: float, is_over: threading.Event) -> Profile:
     return Profile(
         (("samples", "count"), ("cpu", "nanoseconds")),
         {stack: (count, used[stack]) for stack, count in looks.items()},
-        period=int(PERIOD_SECONDS * 1e9),
+        period=int(SAMPLE_INTERVAL_SECONDS * 1e9),
         duration_nanoseconds=time.monotonic_ns() - began,
     )
 
@@ -87,7 +87,7 @@ def _get_thread_frames() -> dict[int, FrameType]:
 
 
 def _capture_stack(frame: FrameType | None) -> Stack:
-    places: list[Place] = []
+    places: list[StackFrame] = []
     while frame is not None and len(places) < _DEPTH_MAX:
         places.append(_describe_frame(frame.f_code, frame.f_lineno))
         frame = frame.f_back
@@ -96,14 +96,14 @@ def _capture_stack(frame: FrameType | None) -> Stack:
 
 def _capture_task_stack(waiting: Coroutine[Any, Any, Any] | Any) -> Stack:
     """Return the chain of coroutines that a task awaits, innermost first."""
-    places: list[Place] = []
+    places: list[StackFrame] = []
     while isinstance(waiting, CoroutineType) and len(places) < _DEPTH_MAX:
         frame = waiting.cr_frame
         if frame is not None:
             places.append(_describe_frame(frame.f_code, frame.f_lineno))
         waiting = waiting.cr_await
-    return tuple(reversed(places)) or (Place(type(waiting).__qualname__),)
+    return tuple(reversed(places)) or (StackFrame(type(waiting).__qualname__),)
 
 
-def _describe_frame(code: CodeType, line: int) -> Place:
-    return Place(code.co_qualname, "/".join(PurePath(code.co_filename).parts[-3:]), line)
+def _describe_frame(code: CodeType, line: int) -> StackFrame:
+    return StackFrame(code.co_qualname, "/".join(PurePath(code.co_filename).parts[-3:]), line)

@@ -8,11 +8,11 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from strongroom_node.telemetry.metrics import Reading
-from strongroom_node.telemetry.processes import memory_bytes
+from strongroom_node.telemetry.metrics import MetricReading
+from strongroom_node.telemetry.processes import read_memory_bytes
 
 
-class Runtime:
+class RuntimeMetrics:
     """Runtime metrics. Garbage collection is timed between `start` and `stop`; the rest is read on demand."""
 
     def __init__(self, pids: Callable[[], list[int]] = lambda: [os.getpid()]) -> None:
@@ -30,15 +30,15 @@ class Runtime:
         if self._on_collection in gc.callbacks:
             gc.callbacks.remove(self._on_collection)
 
-    def readings(self) -> Iterable[Reading]:
+    def readings(self) -> Iterable[MetricReading]:
         """Yield the current value of each runtime metric."""
         runs = sum(generation["collections"] for generation in gc.get_stats())
-        yield Reading("runtime.total_gc_runs", runs)
-        yield Reading("runtime.total_gc_pause_ns", self._pause_ns)
-        yield Reading("runtime.num_goroutines", threading.active_count() + len(_list_tasks()))
-        total, resident = memory_bytes(self._pids())
-        yield Reading("runtime.sys_bytes", total)
-        yield Reading("runtime.alloc_bytes", resident)
+        yield MetricReading("runtime.total_gc_runs", runs)
+        yield MetricReading("runtime.total_gc_pause_ns", self._pause_ns)
+        yield MetricReading("runtime.num_goroutines", threading.active_count() + len(_list_tasks()))
+        total, resident = read_memory_bytes(self._pids())
+        yield MetricReading("runtime.sys_bytes", total)
+        yield MetricReading("runtime.alloc_bytes", resident)
 
     def _on_collection(self, phase: str, _info: dict[str, Any]) -> None:
         if phase == "start":

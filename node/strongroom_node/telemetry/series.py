@@ -12,13 +12,13 @@ from typing import Final, Generic, Protocol, TypeVar
 INTERVAL_SECONDS: Final = 10.0
 """The length of an interval, as in Vault."""
 
-RING: Final = 1024
+RING_SIZE: Final = 1024
 """Size of the ring buffer for quantiles, which use the latest observations of the last two intervals.
 
 A power of two.
 """
 
-_MASK: Final = RING - 1
+_MASK: Final = RING_SIZE - 1
 QUANTILES: Final = (0.5, 0.9, 0.99)
 
 Labels = tuple[tuple[str, str], ...]
@@ -27,8 +27,8 @@ K = TypeVar("K", bound=Hashable)
 
 
 @dataclass(frozen=True, slots=True)
-class Interval:
-    """Statistics of one interval. `low`, `high` and `deviation` cover only the latest `RING` observations."""
+class IntervalStats:
+    """Statistics of one interval. `low`, `high` and `deviation` cover only the latest `RING_SIZE` observations."""
 
     count: int = 0
     total: float = 0.0
@@ -42,7 +42,7 @@ class Interval:
         return self.total / self.count if self.count else 0.0
 
 
-class _Counted:
+class _BaseCounter:
     """The base class of counters. `value` never decreases."""
 
     __slots__ = ("_last", "_mark", "_ticked")
@@ -59,14 +59,14 @@ class _Counted:
         self._last, self._mark, self._ticked = self.value - self._mark, self.value, True
 
     @property
-    def interval(self) -> Interval:
+    def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
         gained = self._last if self._ticked else self.value
         each = 1.0 if gained else 0.0
-        return Interval(round(gained), gained, each, each)
+        return IntervalStats(round(gained), gained, each, each)
 
 
-class Counter(_Counted):
+class Counter(_BaseCounter):
     """A counter that holds its own value."""
 
     __slots__ = ("value",)
@@ -80,7 +80,7 @@ class Counter(_Counted):
         self.value += amount
 
 
-class WatchedCounter(_Counted):
+class WatchedCounter(_BaseCounter):
     """A counter that reads a monotonic value maintained by another component."""
 
     __slots__ = ("_read",)
@@ -95,8 +95,11 @@ class WatchedCounter(_Counted):
         return self._read()
 
 
-class _Spread:
-    """The base class of summaries. `count` and `total` never decrease; the latest `RING` observations are retained."""
+class _BaseSummary:
+    """The base class of summaries.
+
+    `count` and `total` never decrease; the latest `RING_SIZE` observations are retained.
+    """
 
     __slots__ = ("_before", "_last", "_mark", "_mark_total")
 
@@ -106,10 +109,10 @@ class _Spread:
     def __init__(self) -> None:
         self._mark = self._before = 0
         self._mark_total = 0.0
-        self._last: Interval | None = None
+        self._last: IntervalStats | None = None
 
     def _get_latest_values(self, count: int) -> list[float]:
-        return [0.0] * min(count, RING)
+        return [0.0] * min(count, RING_SIZE)
 
     def tick(self) -> None:
         """Close the current interval."""
@@ -117,7 +120,7 @@ class _Spread:
         self._before, self._mark, self._mark_total = self._mark, self.count, self.total
 
     @property
-    def interval(self) -> Interval:
+    def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
         return self._compute_interval() if self._last is None else self._last
 
@@ -128,17 +131,17 @@ class _Spread:
             return [math.nan] * len(QUANTILES)
         return [values[min(len(values) - 1, math.ceil(at * len(values)) - 1)] for at in QUANTILES]
 
-    def _compute_interval(self) -> Interval:
+    def _compute_interval(self) -> IntervalStats:
         count = self.count - self._mark
         if not count:
-            return Interval()
+            return IntervalStats()
         values = self._get_latest_values(count)
         mean = sum(values) / len(values)
         spread = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
-        return Interval(count, self.total - self._mark_total, min(values), max(values), spread)
+        return IntervalStats(count, self.total - self._mark_total, min(values), max(values), spread)
 
 
-class Summary(_Spread):
+class Summary(_BaseSummary):
     """Count, sum and quantiles of observations."""
 
     __slots__ = ("_ring", "count", "total")
@@ -147,7 +150,7 @@ class Summary(_Spread):
         super().__init__()
         self.count = 0
         self.total = 0.0
-        self._ring = [0.0] * RING
+        self._ring = [0.0] * RING_SIZE
 
     def observe(self, value: float) -> None:
         """Add an observation."""
@@ -156,11 +159,11 @@ class Summary(_Spread):
         self._ring[count & _MASK] = value
 
     def _get_latest_values(self, count: int) -> list[float]:
-        kept = min(count, RING)
+        kept = min(count, RING_SIZE)
         return [self._ring[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]
 
 
-class Observed(Protocol):
+class ObservationSource(Protocol):
     """Observations that another component maintains."""
 
     count: int
@@ -171,12 +174,12 @@ class Observed(Protocol):
         ...
 
 
-class WatchedSummary(_Spread):
+class WatchedSummary(_BaseSummary):
     """A summary of another component's observations, each multiplied by `scale`."""
 
     __slots__ = ("_observed", "_scale")
 
-    def __init__(self, observed: Observed, scale: float = 1.0) -> None:
+    def __init__(self, observed: ObservationSource, scale: float = 1.0) -> None:
         super().__init__()
         self._observed = observed
         self._scale = scale
@@ -195,7 +198,7 @@ class WatchedSummary(_Spread):
         return [value * self._scale for value in self._observed.newest(count)]
 
 
-class Many(Generic[K, S]):
+class BoundedSeries(Generic[K, S]):
     """One series per key, up to `limit` series. `refused` counts the lookups of keys beyond the limit."""
 
     __slots__ = ("_limit", "_make", "kept", "refused")

@@ -15,7 +15,7 @@ import structlog
 
 from strongroom_node.expiration.index import system_key
 from strongroom_node.expiration.key_scan import number_of, pages
-from strongroom_node.telemetry.metrics import Metrics, Reading
+from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
 
@@ -29,16 +29,16 @@ _DUE_DIGITS: Final = 16
 _log = structlog.get_logger("telemetry")
 
 
-def cheap_readings(core: "Core") -> Iterable[Reading]:
+def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     """Yield the readings that need no scan. Only a few are available while the node is sealed."""
     is_sealed = core.parts.barrier.is_sealed
-    yield Reading("core.unsealed", 0.0 if is_sealed else 1.0)
-    yield Reading("core.active", 1.0 if core.is_active else 0.0)
-    yield Reading("core.in_flight_requests", len(core.traffic.in_flight()))
-    yield Reading("core.locked_users", sum(len(some) for some in core.parts.lockout.locked(core.now()).values()))
-    yield Reading("raft_storage.stats.applied_index", core.store.applied_index)
+    yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
+    yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
+    yield MetricReading("core.in_flight_requests", len(core.traffic.in_flight()))
+    yield MetricReading("core.locked_users", sum(len(some) for some in core.parts.lockout.locked(core.now()).values()))
+    yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
     if core.keeper.has_recovery_keys:
-        yield Reading("seal.unreachable.time", core.keeper.seal_unreachable_seconds * 1000.0)
+        yield MetricReading("seal.unreachable.time", core.keeper.seal_unreachable_seconds * 1000.0)
     if is_sealed:
         return
     try:
@@ -46,21 +46,21 @@ def cheap_readings(core: "Core") -> Iterable[Reading]:
         mounts = core.parts.mounts.all()
     except StorageError:  # the node was sealed meanwhile
         return
-    yield Reading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
+    yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
     tally = Tally((mount.local, mount.is_auth) for mount in mounts.values())
     for local in (False, True):
         for is_auth in (False, True):
             labels = (("local", str(local).lower()), ("type", "auth" if is_auth else "logical"))
-            yield Reading("core.mount_table.num_entries", tally[local, is_auth], labels)
+            yield MetricReading("core.mount_table.num_entries", tally[local, is_auth], labels)
     if core.is_active:
         yield from _collect_connection_readings(core.parts)
 
 
-def _collect_connection_readings(parts: "Parts") -> Iterator[Reading]:
+def _collect_connection_readings(parts: "Parts") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
     for found in parts.connections.configured(parts.router):
         if found.system.state != "unused":
-            yield Reading(
+            yield MetricReading(
                 "connections.up",
                 0.0 if found.system.state in {"away", "refused"} else 1.0,
                 _build_connection_labels(found),
@@ -71,7 +71,7 @@ def _build_connection_labels(found: "Configured") -> Labels:
     return (("connection", found.name), ("mount", found.mount.path))
 
 
-class Usage:
+class UsageCollector:
     """The background task that closes metric intervals and periodically refreshes the usage gauges."""
 
     def __init__(self, core: "Core", metrics: Metrics) -> None:
@@ -101,15 +101,15 @@ class Usage:
         except StorageError as error:
             _log.debug("usage was not counted", error=type(error).__name__)
 
-    async def _scan_usage(self) -> AsyncIterator[Reading]:
+    async def _scan_usage(self) -> AsyncIterator[MetricReading]:
         barrier = self._core.parts.barrier
         leases = barrier.view("lease/")
-        yield Reading("token.count", await number_of(barrier.view("token/"), "id"))
-        yield Reading("expire.num_leases", await number_of(leases, "id"))
-        yield Reading("expire.num_irrevocable_leases", await number_of(leases, "irrevocable"))
-        yield Reading("identity.num_entities", await number_of(barrier.view("identity/"), "entity/id"))
+        yield MetricReading("token.count", await number_of(barrier.view("token/"), "id"))
+        yield MetricReading("expire.num_leases", await number_of(leases, "id"))
+        yield MetricReading("expire.num_irrevocable_leases", await number_of(leases, "irrevocable"))
+        yield MetricReading("identity.num_entities", await number_of(barrier.view("identity/"), "entity/id"))
         settings = self._metrics.settings
-        ends = LeaseEnds(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
+        ends = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
         async for keys in pages(leases, "due"):
             ends.add(keys)
         for reading in ends.readings():
@@ -118,7 +118,7 @@ class Usage:
             parts = self._core.parts
             for found in parts.connections.configured(parts.router):
                 held = await number_of(leases, "held/" + system_key(found.mount.accessor, found.name))
-                yield Reading("connections.held_leases", held, _build_connection_labels(found))
+                yield MetricReading("connections.held_leases", held, _build_connection_labels(found))
 
     def _drop_unmounted_series(self) -> None:
         try:
@@ -128,7 +128,7 @@ class Usage:
             return
 
 
-class LeaseEnds:
+class LeaseExpiryHistogram:
     """A histogram of leases by expiry time."""
 
     def __init__(self, now: Callable[[], float], bucket_seconds: float, buckets: int) -> None:
@@ -145,9 +145,9 @@ class LeaseEnds:
             if number < self._first + self._buckets:
                 self._found[number] += 1
 
-    def readings(self) -> Iterator[Reading]:
+    def readings(self) -> Iterator[MetricReading]:
         """Yield one reading per non-empty bucket."""
         for number, count in sorted(self._found.items()):
             moment = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
             label = moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
-            yield Reading("expire.leases.by_expiration", count, (("expiring", label),))
+            yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))

@@ -13,7 +13,7 @@ import sys
 
 def main(own: int, requests: int, board: int, version: str) -> None:
     """Run a worker on its three file descriptors. Exit if `version` differs from the worker's own."""
-    gc.disable()  # during imports, as in the `server` command; `tuning.settle` enables it again
+    gc.disable()  # during imports, as in the `server` command; `tuning.tune_interpreter` enables it again
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # Signals often reach all processes of a service at once. The core process decides when a worker exits.
         signal.signal(number, signal.SIG_IGN)
@@ -21,19 +21,19 @@ def main(own: int, requests: int, board: int, version: str) -> None:
 
     from strongroom_node.core.bootstrap import PRODUCT_VERSION  # noqa: PLC0415
     from strongroom_node.server import hardening  # noqa: PLC0415
-    from strongroom_node.workers.service import Service  # noqa: PLC0415
-    from strongroom_node.workers.shared_memory import Board  # noqa: PLC0415
+    from strongroom_node.workers.service import WorkerService  # noqa: PLC0415
+    from strongroom_node.workers.shared_memory import NodeSharedMemory  # noqa: PLC0415
 
     if version != PRODUCT_VERSION:
         # The package was upgraded while the node runs, so the shared memory layout may differ.
         sys.exit(
             f"this worker is of version {PRODUCT_VERSION}, its node is not: restart the node to have workers again"
         )
-    hardening.forbid_dumps()
-    hardening.end_with_parent()
+    hardening.disable_core_dumps()
+    hardening.exit_with_parent()
 
     async def serve() -> None:
-        await Service(socket.socket(fileno=own), socket.socket(fileno=requests), Board(board)).run()
+        await WorkerService(socket.socket(fileno=own), socket.socket(fileno=requests), NodeSharedMemory(board)).run()
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(serve())

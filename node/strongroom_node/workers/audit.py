@@ -8,15 +8,15 @@ from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_node.audit.writer import RecordLost
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 MESSAGE_BYTES: Final = 4 << 20
 """Record bytes per message. A few large batch requests can exceed the size limit of a message, so batches are split."""
 
-Records = Sequence[tuple[str, bytes]]
+AuditBatch = Sequence[tuple[str, bytes]]
 
 
-class SentRecords:
+class AuditForwarder:
     """A worker's `RecordKeeper`. Records that arrive while a message is in flight are batched into the next one.
 
     `send` sends a message and returns once it is stored, or raises RecordLost or ClusterError.
@@ -25,14 +25,14 @@ class SentRecords:
     def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
         self._send = send
         self._waiting: list[tuple[str, bytes]] = []
-        self._ticket: Ticket | None = None
+        self._ticket: WriteFuture | None = None
         self._sending: asyncio.Task[None] | None = None
 
-    def record(self, records: Records, *, is_urgent: bool = False) -> Ticket:  # noqa: ARG002  -- never, in a worker
+    def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- never, in a worker
         """Queue records for the core process; see `RecordKeeper`."""
         self._waiting.extend(records)
         if self._ticket is None:
-            self._ticket = Ticket()
+            self._ticket = WriteFuture()
         if self._sending is None:
             self._sending = asyncio.get_running_loop().create_task(self._run())
         return self._ticket
@@ -51,7 +51,7 @@ class SentRecords:
         self._sending = None
 
 
-def _parts(records: Records) -> Iterator[Records]:
+def _parts(records: AuditBatch) -> Iterator[AuditBatch]:
     """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
     begin = size = 0
     for at, (_, record) in enumerate(records):

@@ -10,10 +10,10 @@ MESSAGE_BYTES_MAX: Final = 4096
 _TURN: Final = 32
 """Messages to read before yielding to the event loop."""
 
-Received = Callable[[bytes, socket.socket | None], None]
+MessageCallback = Callable[[bytes, socket.socket | None], None]
 
 
-def pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.socket]:
+def create_socket_pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.socket]:
     """Create a pair of connected, non-blocking sockets that child processes do not inherit by default."""
     ends = socket.socketpair(socket.AF_UNIX, kind)
     for end in ends:
@@ -24,7 +24,7 @@ def pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.socket]:
 class Channel:
     """One side of a SOCK_SEQPACKET pair. `ended` is called once, when the other process exits or closes its side."""
 
-    def __init__(self, own: socket.socket, received: Received, ended: Callable[[], None]) -> None:
+    def __init__(self, own: socket.socket, received: MessageCallback, ended: Callable[[], None]) -> None:
         self._socket = own
         self._received = received
         self._ended = ended

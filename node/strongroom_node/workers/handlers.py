@@ -7,12 +7,11 @@ from typing import TYPE_CHECKING, Final
 from msgspec import msgpack
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_cluster.forwarding.frames import shorten
-from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_cluster.forwarding.outcome import Forwarded
+from strongroom_cluster.forwarding.frames import truncate_reason
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.ha.gateway import KIND, REQUEST
-from strongroom_node.ha.wire import decode_request, encode_answer
+from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
@@ -20,38 +19,38 @@ from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.response import EncodedResponse
-from strongroom_node.telemetry.log import LEVELS, Log
+from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.workers.messages import (
-    LOGGED,
+    LOG_MESSAGE,
     LOST,
-    ORDERS,
+    NODE_REQUEST,
     RECORDS,
     REDIRECT,
     REPORT,
     ROOT_KEY,
     SETTINGS,
-    TELL,
-    Logged,
-    Orders,
-    Report,
-    Settings,
-    read_connection,
-    told_core,
-    told_listener,
+    STARTUP,
+    StartupSettings,
+    WorkerLogMessage,
+    WorkerReport,
+    WorkerSettings,
+    decode_connection,
+    serialize_core_config,
+    serialize_listener,
 )
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
-    from strongroom_node.workers.process import Process
+    from strongroom_node.workers.process import WorkerProcess
 
-_DONE: Final = Reply({}, b"")
+_DONE: Final = ForwardedResponse({}, b"")
 
 
-class Answers:
+class WorkerHandlers:
     """Serves a node's workers. What a worker forwards is trusted as if this process had received it."""
 
     def __init__(
-        self, core: "Core", listeners: Sequence[Listener], log: Log, store: str, locks_memory: Callable[[], bool]
+        self, core: "Core", listeners: Sequence[Listener], log: ServerLog, store: str, locks_memory: Callable[[], bool]
     ) -> None:
         """Register the handlers.
 
@@ -62,84 +61,86 @@ class Answers:
         self._log = log
         self._store = store
         self._locks_memory = locks_memory
-        self._kinds: dict[str, Callable[[Process, bytes], Awaitable[Reply]]] = {
+        self._kinds: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
-            TELL[KIND]: self._handle_local_request,
-            ORDERS[KIND]: self._order,
+            NODE_REQUEST[KIND]: self._handle_local_request,
+            STARTUP[KIND]: self._order,
             ROOT_KEY[KIND]: self._send_root_key,
             SETTINGS[KIND]: self._send_settings,
             REPORT[KIND]: self._record_report,
             RECORDS[KIND]: self._store_audit_records,
         }
 
-    async def answer(self, process: "Process", forwarded: Forwarded) -> Reply:
+    async def answer(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
         """Dispatch a worker's message by kind, and return the reply."""
         try:
             return await self._kinds[forwarded.header[KIND]](process, forwarded.payload)
         except RedirectToActive as error:
-            return Reply({REDIRECT: error.address}, b"")
+            return ForwardedResponse({REDIRECT: error.address}, b"")
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
-            return encode_answer(build_exception_response(error))
+            return pack_response(build_exception_response(error))
 
     def take_back(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
-        number, peer = read_connection(message)
+        number, peer = decode_connection(message)
         self._listeners[number].adopt_connection(client, peer, is_inside=True)
 
-    def write(self, process: "Process", message: bytes) -> None:
+    def write(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
-        logged = msgpack.decode(message[len(LOGGED) :], type=Logged)
+        logged = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)
         if LEVELS[logged.level] >= self._log.number_of(logged.name):
             self._log.write(logged.level, logged.name, logged.event, {**logged.fields, "worker": process.pid})
 
     # --- handlers by message kind
 
-    async def _handle_request(self, _process: "Process", payload: bytes) -> Reply:
+    async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         request = decode_request(payload, defer_forwarded_body)
         answer = encode_response(request.id, await self._core.traffic.handle(request))
-        return encode_answer(answer, request.index)
+        return pack_response(answer, request.index)
 
-    async def _handle_local_request(self, _process: "Process", payload: bytes) -> Reply:
+    async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         number, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
         head = RequestHead(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
         answer = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
-        return encode_answer(answer if isinstance(answer, EncodedResponse) else await answer)
+        return pack_response(answer if isinstance(answer, EncodedResponse) else await answer)
 
-    async def _order(self, _process: "Process", _payload: bytes) -> Reply:
+    async def _order(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
-        orders = Orders(
+        orders = StartupSettings(
             core.parts.barrier.keys.root_key(),
             self._store,
-            told_core(core.config),
+            serialize_core_config(core.config),
             self._collect_settings(),
             self._locks_memory(),
         )
-        return Reply({}, msgpack.encode(orders))
+        return ForwardedResponse({}, msgpack.encode(orders))
 
-    async def _send_root_key(self, _process: "Process", _payload: bytes) -> Reply:
+    async def _send_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
-        return Reply({}, self._core.parts.barrier.keys.successor())
+        return ForwardedResponse({}, self._core.parts.barrier.keys.successor())
 
-    async def _send_settings(self, _process: "Process", _payload: bytes) -> Reply:
-        return Reply({}, msgpack.encode(self._collect_settings()))
+    async def _send_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+        return ForwardedResponse({}, msgpack.encode(self._collect_settings()))
 
-    def _collect_settings(self) -> Settings:
-        return Settings([told_listener(listener.settings) for listener in self._listeners], self._log.number_of_any)
+    def _collect_settings(self) -> WorkerSettings:
+        return WorkerSettings(
+            [serialize_listener(listener.settings) for listener in self._listeners], self._log.number_of_any
+        )
 
-    async def _store_audit_records(self, _process: "Process", payload: bytes) -> Reply:
+    async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Store a worker's audit records in the node's spool."""
         try:
             await self._core.parts.audit.keeper.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:
-            return Reply({LOST: shorten(str(error))}, b"")
+            return ForwardedResponse({LOST: truncate_reason(str(error))}, b"")
         return _DONE
 
-    async def _record_report(self, process: "Process", payload: bytes) -> Reply:
+    async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Add a worker's report to the node's metrics and in-flight requests."""
-        report = msgpack.decode(payload, type=Report)
+        report = msgpack.decode(payload, type=WorkerReport)
         process.silence, process.in_flight = 0, report.in_flight
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:

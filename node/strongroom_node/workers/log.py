@@ -5,12 +5,12 @@ from typing import Any
 
 from msgspec import msgpack
 
-from strongroom_node.telemetry.log import LEVELS, Log, LogSettings
+from strongroom_node.telemetry.log import LEVELS, LogSettings, ServerLog
 from strongroom_node.workers.channel import MESSAGE_BYTES_MAX
-from strongroom_node.workers.messages import LOGGED, Logged
+from strongroom_node.workers.messages import LOG_MESSAGE, WorkerLogMessage
 
 
-class SentLog(Log):
+class ForwardedLog(ServerLog):
     """Sends messages at or above the lowest level of any logger. The core process applies each logger's own level."""
 
     def __init__(self, send: Callable[[bytes], bool]) -> None:
@@ -25,7 +25,7 @@ class SentLog(Log):
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a log message, dropping its fields if it is too large. Never raises."""
-        message = LOGGED + msgpack.encode(Logged(level, name, event, dict(fields)), enc_hook=str)
+        message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event, dict(fields)), enc_hook=str)
         if len(message) > MESSAGE_BYTES_MAX:
-            message = LOGGED + msgpack.encode(Logged(level, name, event[: MESSAGE_BYTES_MAX // 8], {}))
+            message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event[: MESSAGE_BYTES_MAX // 8], {}))
         self._send(message)

@@ -12,19 +12,19 @@ from strongroom_node.ha.gateway import KIND
 from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
-ORDERS: Final = {KIND: "orders"}
-"""A worker's first request; the response is its `Orders`."""
+STARTUP: Final = {KIND: "orders"}
+"""A worker's first request; the response is its `StartupSettings`."""
 
 SETTINGS: Final = {KIND: "settings"}
-"""An empty request for the current `Settings`, sent after `NEWS`."""
+"""An empty request for the current `WorkerSettings`, sent after `SETTINGS_CHANGED`."""
 
 ROOT_KEY: Final = {KIND: "root-key"}
 """An empty request for the next root key after a rotation. The key is encrypted as it is for another node."""
 
 REPORT: Final = {KIND: "report"}
-"""A `Report`; the response is empty."""
+"""A `WorkerReport`; the response is empty."""
 
-REPORT_SECONDS: Final = 1.0
+REPORT_INTERVAL_SECONDS: Final = 1.0
 """Interval between a worker's reports."""
 
 RECORDS: Final = {KIND: "records"}
@@ -32,7 +32,7 @@ RECORDS: Final = {KIND: "records"}
 
 LOST: Final = "lost"
 
-TELL: Final = {KIND: "tell"}
+NODE_REQUEST: Final = {KIND: "tell"}
 """A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
 
 REDIRECT: Final = "redirect"
@@ -41,7 +41,7 @@ REDIRECT: Final = "redirect"
 READY: Final = b"r"
 """From a worker: it accepts connections, so the core process starts assigning them."""
 
-QUESTION: Final = b"q"
+READ_INDEX_REQUEST: Final = b"q"
 """From a worker: a read index request. Only one is in flight at a time; the response is `ERA`."""
 
 ERA: Final = Struct(">cq")
@@ -50,33 +50,33 @@ ERA: Final = Struct(">cq")
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""
 
-NEWS: Final = b"n"
-"""To a worker: the `Settings` have changed."""
+SETTINGS_CHANGED: Final = b"n"
+"""To a worker: the `WorkerSettings` have changed."""
 
-LOGGED: Final = b"g"
-"""From a worker: a log message follows, as `Logged` in msgpack."""
+LOG_MESSAGE: Final = b"g"
+"""From a worker: a log message follows, as `WorkerLogMessage` in msgpack."""
 
-LEAVE: Final = Struct(">cdd")
+SHUTDOWN: Final = Struct(">cdd")
 """To a worker: `l` and the drain timeouts for in-flight requests and idle connections. The worker then exits."""
 
 SEAL: Final = b"s"
 """To a worker: discard the keys, drain and exit. The worker echoes the message once the keys are gone."""
 
 
-class Settings(msgspec.Struct, frozen=True):
+class WorkerSettings(msgspec.Struct, frozen=True):
     """The settings that may change while a worker runs. `verbosity` is the lowest level of any logger."""
 
     listeners: list[dict[str, Any]]
     verbosity: int
 
 
-class Orders(msgspec.Struct, frozen=True):
+class StartupSettings(msgspec.Struct, frozen=True):
     """A worker's startup settings. `store` is the directory of the live store."""
 
     root_key: bytes
     store: str
     core: CoreConfig
-    settings: Settings
+    settings: WorkerSettings
     locks_memory: bool
 
     def __repr__(self) -> str:
@@ -84,7 +84,7 @@ class Orders(msgspec.Struct, frozen=True):
         return f"<orders for {self.store}>"
 
 
-class Logged(msgspec.Struct, array_like=True):
+class WorkerLogMessage(msgspec.Struct, array_like=True):
     """A log message."""
 
     level: str
@@ -93,7 +93,7 @@ class Logged(msgspec.Struct, array_like=True):
     fields: dict[str, Any]
 
 
-class Report(msgspec.Struct, array_like=True):
+class WorkerReport(msgspec.Struct, array_like=True):
     """A worker's requests since its last report, and those in flight (in the format of `Traffic.in_flight`).
 
     `handled` holds durations in seconds, grouped by mount, operation and whether the request was a login.
@@ -103,12 +103,12 @@ class Report(msgspec.Struct, array_like=True):
     in_flight: dict[str, dict[str, Any]]
 
 
-def told_core(config: CoreConfig) -> CoreConfig:
+def serialize_core_config(config: CoreConfig) -> CoreConfig:
     """Return the part of the configuration that a worker needs, without secrets or join settings."""
     return replace(config, sanitized={}, dev_root_token="", retry_join=(), folder=None)
 
 
-def told_listener(settings: ListenerSettings) -> dict[str, Any]:
+def serialize_listener(settings: ListenerSettings) -> dict[str, Any]:
     """Serialize a listener's settings. The PROXY protocol is omitted, because the core process handles it."""
     told: dict[str, Any] = msgspec.to_builtins(replace(settings, proxy_protocol=None), enc_hook=str)
     return told
@@ -117,8 +117,8 @@ def told_listener(settings: ListenerSettings) -> dict[str, Any]:
 _TYPES: Final = get_type_hints(ListenerSettings)
 
 
-def listener_of(told: dict[str, Any]) -> ListenerSettings:
-    """Restore listener settings from the result of `told_listener`."""
+def deserialize_listener(told: dict[str, Any]) -> ListenerSettings:
+    """Restore listener settings from the result of `serialize_listener`."""
     forwarded = told.pop("forwarded_for")
     networks = tuple(ip_network(network) for network in forwarded.pop("authorized"))
     fields = {
@@ -129,12 +129,12 @@ def listener_of(told: dict[str, Any]) -> ListenerSettings:
     return ListenerSettings(**fields, forwarded_for=ForwardedFor(networks, **forwarded))
 
 
-def connection(listener: int, peer: Peer) -> bytes:
+def encode_connection(listener: int, peer: Peer) -> bytes:
     """Encode the message that hands over a connection."""
     return CONNECTION.pack(b"c", listener, peer[1]) + peer[0].encode()
 
 
-def read_connection(message: bytes) -> tuple[int, Peer]:
+def decode_connection(message: bytes) -> tuple[int, Peer]:
     """Decode a connection message into the listener index and the client's address."""
     _, listener, port = CONNECTION.unpack_from(message)
     return listener, (message[CONNECTION.size :].decode(), port)

@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import msgpack
 
-from strongroom_cluster.forwarding.outcome import Answer as Reply
-from strongroom_cluster.forwarding.sender import InsideSender
-from strongroom_cluster.mirror import Mirror
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_cluster.forwarding.sender import LocalProcessSender
+from strongroom_cluster.mirror import MirrorStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordLost
@@ -20,9 +20,9 @@ from strongroom_node.core.logins import Logins
 from strongroom_node.core.parts import Parts, make_parts
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import Settings
-from strongroom_node.ha.gateway import Forward, Gateway, Run
-from strongroom_node.ha.index_header import Wanted
-from strongroom_node.ha.log import Log
+from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
+from strongroom_node.ha.index_header import RequiredIndex
+from strongroom_node.ha.log import GatewayLog
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.responder import Responder
@@ -41,22 +41,22 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.paths import declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.workers.audit import SentRecords
-from strongroom_node.workers.channel import pair
-from strongroom_node.workers.messages import LOST, RECORDS, REDIRECT, TELL, Report
+from strongroom_node.workers.audit import AuditForwarder
+from strongroom_node.workers.channel import create_socket_pair
+from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, REDIRECT, WorkerReport
 from strongroom_storage.errors import NotActive
 
 PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", "/v1/sys/watch"}
 """Paths whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
 
-RECORDS_SECONDS_MAX: Final = 30.0
+AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
 
 
-class InnerGateway(Gateway):
+class WorkerGateway(Gateway):
     """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
-    def __init__(self, log: Log, run: Run, parts: Parts, forward: Forward) -> None:
+    def __init__(self, log: GatewayLog, run: RequestRunner, parts: Parts, forward: ForwardFunction) -> None:
         super().__init__(log, run, parts.router.where, forward, str, parts.settings.cluster_id)
         self._router = parts.router
 
@@ -64,7 +64,7 @@ class InnerGateway(Gateway):
         """Return True: forwarding to the core process is always allowed."""
         return True
 
-    def _wants_active(self, request: Request, wanted: Wanted) -> bool:
+    def _wants_active(self, request: Request, wanted: RequiredIndex) -> bool:
         """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
         route = self._router.find(request.path)
         if route is not None and (route.type.secrets or route.type.name == "system"):
@@ -72,7 +72,7 @@ class InnerGateway(Gateway):
         return super()._wants_active(request, wanted)
 
 
-class Tally(Metrics):
+class WorkerMetrics(Metrics):
     """Collects a worker's request metrics for the core process, which reports them for the node."""
 
     def __init__(self) -> None:
@@ -89,13 +89,13 @@ class Tally(Metrics):
         """Record a request's duration for the next report."""
         self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
 
-    def report(self, in_flight: dict[str, Any]) -> Report:
+    def report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
         handled, self._handled = self._handled, {}
-        return Report([(*key, durations) for key, durations in handled.items()], in_flight)
+        return WorkerReport([(*key, durations) for key, durations in handled.items()], in_flight)
 
 
-class Inner(NamedTuple):
+class WorkerPipeline(NamedTuple):
     """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
 
     parts: Parts
@@ -104,28 +104,30 @@ class Inner(NamedTuple):
     look: Callable[[], None]
 
 
-def make_inner(mirror: Mirror, config: CoreConfig, sender: InsideSender, tally: Tally, buckets: Buckets) -> Inner:
+def build_pipeline(
+    mirror: MirrorStore, config: CoreConfig, sender: LocalProcessSender, tally: WorkerMetrics, buckets: Buckets
+) -> WorkerPipeline:
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
     async def keep(records: bytes) -> None:
-        answer = await sender.forward("", "", RECORDS, records, RECORDS_SECONDS_MAX)
+        answer = await sender.forward("", "", RECORDS, records, AUDIT_TIMEOUT_SECONDS)
         if answer.header:
             raise RecordLost(answer.header.get(LOST, ""))
 
-    async def forward(header: Mapping[str, str], payload: bytes, patience_seconds: float) -> Reply:
+    async def forward(header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
         answer = await sender.forward("", "", header, payload, patience_seconds)
         if REDIRECT in answer.header:
             raise RedirectToActive(answer.header[REDIRECT])
         return answer
 
     settings = Settings(mirror.barrier)
-    audit = AuditBroker(DeviceTable(mirror.barrier), SentRecords(keep), partial(settings.read, "audited-headers"))
+    audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
     parts.plugins.provide(_route_to_core(declare_system_type(parts, None)))
     pipeline = Pipeline(parts, Logins(parts), _raise_not_active)
-    gateway = InnerGateway(mirror.log, pipeline.handle, parts, forward)
+    gateway = WorkerGateway(mirror.log, pipeline.handle, parts, forward)
     mirror.log.on_replaced.append(parts.router.forget)
-    return Inner(parts, Traffic(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look)
+    return WorkerPipeline(parts, Traffic(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look)
 
 
 async def _raise_not_active() -> None:
@@ -138,10 +140,12 @@ def _route_to_core(kind: EngineType) -> EngineType:
     return replace(kind, paths=tuple(paths))
 
 
-class InnerResponder(Responder):
+class WorkerResponder(Responder):
     """A worker's responder. The core process handles requests for the node's own status."""
 
-    def __init__(self, inner: Inner, settings: ListenerSettings, number: int, give_back: DispatchConnection) -> None:
+    def __init__(
+        self, inner: WorkerPipeline, settings: ListenerSettings, number: int, give_back: DispatchConnection
+    ) -> None:
         """Initialize the responder for the node's listener with index `number`.
 
         `give_back` hands a connection to the core process.
@@ -166,7 +170,7 @@ class InnerResponder(Responder):
         return super().start_response(head, body, connection, upload)
 
     async def _pass_through(self, connection: HTTPConnection, arrived: bytes) -> EncodedResponse:
-        ours, theirs = pair(socket.SOCK_STREAM)
+        ours, theirs = create_socket_pair(socket.SOCK_STREAM)
         with theirs:
             is_taken = self._give_back(theirs, connection.peer)
         if is_taken:
@@ -192,6 +196,6 @@ class InnerResponder(Responder):
 
     async def _forward_local_request(self, asked: bytes) -> EncodedResponse:
         try:
-            return await self._gateway.send(TELL, asked)
+            return await self._gateway.send(NODE_REQUEST, asked)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
             return build_exception_response(error)

@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_node.http.server.acceptor import Peer
-from strongroom_node.workers.handlers import Answers
-from strongroom_node.workers.messages import REPORT_SECONDS, connection
-from strongroom_node.workers.process import Process
-from strongroom_node.workers.shared_memory import Board
+from strongroom_node.workers.handlers import WorkerHandlers
+from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection
+from strongroom_node.workers.process import WorkerProcess
+from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
 
-BEGIN_SECONDS: Final = 0.25
+START_DELAY_SECONDS: Final = 0.25
 """Delay after unsealing. Waiting requests are served first, and a node that was just initialized seals again."""
 
-PAUSE_SECONDS: Final = 1.0
+RESTART_DELAY_SECONDS: Final = 1.0
 """Delay before replacing a worker that has exited."""
 
-PAUSE_SECONDS_MAX: Final = 60.0
+RESTART_DELAY_SECONDS_MAX: Final = 60.0
 """Maximum backoff for workers that keep exiting before they serve. Each start costs half a second of CPU time."""
 
 SILENT_REPORTS_MAX: Final = 30
@@ -31,13 +31,15 @@ SILENT_REPORTS_MAX: Final = 30
 _log = structlog.get_logger("server.workers")
 
 
-class Pool:
+class WorkerPool:
     """The worker pool. `run` is active while the node is unsealed, and `deal` assigns each new connection."""
 
     own_turns = 1
     """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
-    def __init__(self, core: "Core", backend: LMDBBackend, answers: Answers, board: Board, count: int) -> None:
+    def __init__(
+        self, core: "Core", backend: LMDBBackend, answers: WorkerHandlers, board: NodeSharedMemory, count: int
+    ) -> None:
         """Initialize the pool. No worker starts until `may_begin` is set."""
         self.may_begin = asyncio.Event()
         self._core = core
@@ -45,7 +47,7 @@ class Pool:
         self._answers = answers
         self._count = count
         self._board = board
-        self._processes: list[Process] = []
+        self._processes: list[WorkerProcess] = []
         self._dealt = 0
         self._tasks: set[asyncio.Task[None]] = set()
         core.cluster.when_changed(self._publish_standing)
@@ -53,7 +55,7 @@ class Pool:
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_begin.wait()
-        await asyncio.sleep(BEGIN_SECONDS)
+        await asyncio.sleep(START_DELAY_SECONDS)
         self._publish_standing()
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
@@ -68,7 +70,7 @@ class Pool:
         for process in self._processes:
             process.leave(seconds, idle_seconds)
         if self._tasks:
-            await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + PAUSE_SECONDS)
+            await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + RESTART_DELAY_SECONDS)
 
     def renew(self) -> None:
         """Tell all workers to reload their settings."""
@@ -91,33 +93,33 @@ class Pool:
         ready = [process for process in self._processes if process.is_ready]
         self._dealt += 1
         turn = self._dealt % (len(ready) + self.own_turns) if ready else 0
-        if turn >= len(ready) or not ready[turn].take(connection(listener, peer), client):
+        if turn >= len(ready) or not ready[turn].take(encode_connection(listener, peer), client):
             return False
         client.close()
         return True
 
     async def _supervise_slot(self) -> None:
         """Run one worker, and replace it with backoff whenever it exits."""
-        pause = PAUSE_SECONDS
+        pause = RESTART_DELAY_SECONDS
         while self.may_begin.is_set():
             try:
-                process = Process(self._board.descriptor, self._answers, self._core.store.log)
+                process = WorkerProcess(self._board.descriptor, self._answers, self._core.store.log)
             except OSError as error:
                 _log.error("worker not started", reason=error.strerror)
             else:
                 await self._monitor_worker(process)
-                pause = PAUSE_SECONDS if process.has_served else min(2 * pause, PAUSE_SECONDS_MAX)
+                pause = RESTART_DELAY_SECONDS if process.has_served else min(2 * pause, RESTART_DELAY_SECONDS_MAX)
             if self.may_begin.is_set():
                 await asyncio.sleep(pause)
 
-    async def _monitor_worker(self, process: Process) -> None:
+    async def _monitor_worker(self, process: WorkerProcess) -> None:
         """Monitor a worker until it exits, and kill it if it stops reporting."""
         self._processes.append(process)
         attending = asyncio.get_running_loop().create_task(self._serve_worker(process))
         self._tasks.add(attending)
         attending.add_done_callback(self._tasks.discard)
         while not attending.done():
-            await asyncio.wait([attending], timeout=REPORT_SECONDS)
+            await asyncio.wait([attending], timeout=REPORT_INTERVAL_SECONDS)
             process.silence += process.is_ready
             if process.silence > SILENT_REPORTS_MAX:
                 _log.error("worker stands still", pid=process.pid)
@@ -126,7 +128,7 @@ class Pool:
         if self.may_begin.is_set():
             _log.warning("worker ended, another one follows", pid=process.pid)
 
-    async def _serve_worker(self, process: Process) -> None:
+    async def _serve_worker(self, process: WorkerProcess) -> None:
         """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""
         await process.run()
         self._backend.forget_dead_readers()

@@ -10,32 +10,32 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.forwarding.link import INSIDE
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.raft.rejections import RejectionLog
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.workers.channel import Channel, pair
-from strongroom_node.workers.handlers import Answers
-from strongroom_node.workers.messages import ERA, LEAVE, NEWS, QUESTION, READY, SEAL
+from strongroom_node.workers.channel import Channel, create_socket_pair
+from strongroom_node.workers.handlers import WorkerHandlers
+from strongroom_node.workers.messages import ERA, READ_INDEX_REQUEST, READY, SEAL, SETTINGS_CHANGED, SHUTDOWN
 
-SEAL_SECONDS_MAX: Final = 1.0
+SEAL_TIMEOUT_SECONDS: Final = 1.0
 """Timeout for a worker to discard its keys. A slower worker is killed."""
 
-LEAVE_SECONDS_MAX: Final = 15.0
+SHUTDOWN_TIMEOUT_SECONDS: Final = 15.0
 """Timeout for a sealed worker to send its pending responses and exit."""
 
 _log = structlog.get_logger("server.workers")
 
 
-class Process:
+class WorkerProcess:
     """A running worker.
 
     `silence` counts the monitor's checks since the last report, and `in_flight` holds that report's requests.
     """
 
-    def __init__(self, board: int, answers: Answers, log: OrderedLog) -> None:
+    def __init__(self, board: int, answers: WorkerHandlers, log: OrderedLog) -> None:
         """Start the worker, which inherits the file descriptor `board`. Raises OSError."""
         self.is_ready = self.has_served = False
         self.silence = 0
@@ -44,9 +44,9 @@ class Process:
         self._log = log
         self._ended = asyncio.Event()
         self._has_sealed = asyncio.Event()
-        self._receiver = ForwardReceiver(partial(answers.answer, self), INSIDE.__eq__, Refusals())
-        ours, theirs = pair(socket.SOCK_SEQPACKET)
-        self._requests, requests = pair(socket.SOCK_STREAM)
+        self._receiver = ForwardReceiver(partial(answers.answer, self), LOCAL_PEER.__eq__, RejectionLog())
+        ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
+        self._requests, requests = create_socket_pair(socket.SOCK_STREAM)
         inherited = (theirs.fileno(), requests.fileno(), board)
         try:
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, numbers and a constant
@@ -82,12 +82,12 @@ class Process:
 
     def renew(self) -> None:
         """Notify the worker that its settings have changed."""
-        self._channel.send(NEWS)
+        self._channel.send(SETTINGS_CHANGED)
 
     def leave(self, seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""
         is_ready, self.is_ready = self.is_ready, False
-        if not (is_ready and self._channel.send(LEAVE.pack(b"l", seconds, idle_seconds))):
+        if not (is_ready and self._channel.send(SHUTDOWN.pack(b"l", seconds, idle_seconds))):
             self.kill()
 
     async def seal(self) -> None:
@@ -98,9 +98,9 @@ class Process:
         is_ready, self.is_ready = self.is_ready, False
         if is_ready and self._channel.send(SEAL):
             with suppress(TimeoutError):
-                async with asyncio.timeout(SEAL_SECONDS_MAX):
+                async with asyncio.timeout(SEAL_TIMEOUT_SECONDS):
                     await self._has_sealed.wait()
-                    asyncio.get_running_loop().call_later(LEAVE_SECONDS_MAX, self.kill)
+                    asyncio.get_running_loop().call_later(SHUTDOWN_TIMEOUT_SECONDS, self.kill)
                     return
         self.kill()
 
@@ -118,7 +118,7 @@ class Process:
     def _handle_message(self, message: bytes, handed: socket.socket | None) -> None:
         if handed is not None:
             self._answers.take_back(message, handed)
-        elif message == QUESTION:
+        elif message == READ_INDEX_REQUEST:
             self._receiver.own(self._confirm_read_index())
         elif message == READY:
             self.is_ready = self.has_served = True
@@ -133,7 +133,7 @@ class Process:
         try:
             await self._log.read_index()
             era = self._log.era
-        except ProposalRefused:
+        except ProposalRejected:
             era = -1
         if not self._channel.send(ERA.pack(b"a", era)):
             self.kill()  # a worker that does not read its channel is unusable

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import Callable
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 
 
-class Questions:
+class WorkerReadIndex:
     """Keeps one read index request in flight. Callers that arrive in the meantime share the next one.
 
     `send` sends a request and returns whether it succeeded. An unsent request fails immediately, because otherwise all
@@ -20,7 +20,7 @@ class Questions:
         self._is_scheduled = False
 
     async def ask(self) -> int:
-        """Wait for a read index and return the store's era. Raises ProposalRefused if it cannot be confirmed."""
+        """Wait for a read index and return the store's era. Raises ProposalRejected if it cannot be confirmed."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[int] = loop.create_future()
         self._waiting.append(answered)
@@ -38,7 +38,7 @@ class Questions:
             if each.done():
                 continue
             if era < 0:
-                each.set_exception(ProposalRefused("the core process cannot know what is acknowledged"))
+                each.set_exception(ProposalRejected("the core process cannot know what is acknowledged"))
             else:
                 each.set_result(era)
 

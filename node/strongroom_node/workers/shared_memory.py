@@ -13,7 +13,7 @@ _KEY: Final = slice(64, 96)
 _TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
-class Board:
+class NodeSharedMemory:
     """Shared memory: `standing`, written by the core process, and the rate limit buckets, written by all."""
 
     def __init__(self, descriptor: int) -> None:

@@ -52,9 +52,9 @@ class InmemBackend:
                 del records[key]
         self.epoch += 1
 
-    def moment(self) -> "Moment":
+    def moment(self) -> "InmemReadView":
         """Return a point-in-time copy of all keys and records."""
-        return Moment(list(self._records.items()))
+        return InmemReadView(list(self._records.items()))
 
     def size_bytes(self) -> int:
         """Return the total size of keys and records."""
@@ -66,7 +66,7 @@ class InmemBackend:
         self.epoch += 1
 
 
-class Moment:
+class InmemReadView:
     """A copy of a store's content."""
 
     def __init__(self, records: list[tuple[bytes, bytes]]) -> None:

@@ -17,17 +17,17 @@ from typing import Any, Final
 import lmdb
 
 from strongroom_storage.backend import Change, Get, Seek
-from strongroom_storage.backends.lmdb_copy import Snapshot
-from strongroom_storage.backends.lmdb_pages import require_whole
+from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
+from strongroom_storage.backends.lmdb_pages import require_all_pages
 from strongroom_storage.backends.resident import ResidentLimit
-from strongroom_storage.errors import StoreDamaged, StoreFull
-from strongroom_storage.files import has_room, sync_folder
+from strongroom_storage.errors import StoreCorrupt, StoreFull
+from strongroom_storage.files import has_space_for, sync_directory
 
 DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
 _RETIRED: Final = "retired-"
 
-# How much a `Moment` reads before it releases its lock: well under a millisecond of work.
+# How much a `LMDBReadView` reads before it releases its lock: well under a millisecond of work.
 _SLICE_RECORDS: Final = 64
 _SLICE_BYTES: Final = 64 << 10
 
@@ -60,28 +60,28 @@ class LMDBBackend:
         """Open or create the store.
 
         With `is_durable`, each commit is synced in LMDB's order: the tree first, then the meta page. Raises
-        StoreDamaged, or StoreFull if there is no space for a new store.
+        StoreCorrupt, or StoreFull if there is no space for a new store.
         """
         self.file = folder / DATA_FILE
         if not (read_only or (folder / LOCK_FILE).exists()):
             folder.mkdir(mode=0o700, exist_ok=True)
-            if not has_room(folder, _NEW_BYTES):
+            if not has_space_for(folder, _NEW_BYTES):
                 raise StoreFull(f"no space left for {self.file}")
         self._env = _open_environment(folder, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
             self.forget_dead_readers()
             for retired in folder.glob(_RETIRED + "*"):
                 retired.unlink()
-        self._snapshot: Snapshot | None = None
+        self._snapshot: LMDBSnapshot | None = None
         self._resident = ResidentLimit(self.file)
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
-        self._moments: set[Moment] = set()
+        self._moments: set[LMDBReadView] = set()
         self._epochs_before = 0
         self._renew_reader()
         info = self._env.info()
         if info["last_txnid"]:
-            require_whole(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
+            require_all_pages(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
 
     def _renew_reader(self) -> None:
         self._reader: Any = self._env.begin()
@@ -89,14 +89,14 @@ class LMDBBackend:
         self.epoch: int = self._epochs_before + self._reader.id()
 
     def get(self, key: bytes, /) -> bytes | None:
-        """Return the record stored under a key, or None. Raises StoreDamaged."""
+        """Return the record stored under a key, or None. Raises StoreCorrupt."""
         try:
             return self._read(key)
         except lmdb.Error as error:
             raise self._build_damage_error(error) from error
 
-    def _build_damage_error(self, error: lmdb.Error) -> StoreDamaged:
-        return StoreDamaged(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
+    def _build_damage_error(self, error: lmdb.Error) -> StoreCorrupt:
+        return StoreCorrupt(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
 
     def seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
@@ -162,7 +162,7 @@ class LMDBBackend:
         """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
         code = getattr(error, "code", 0)  # only errors without a class of their own have a code
         is_full = isinstance(error, lmdb.DiskError) or code == errno.EDQUOT
-        if is_full or (code == errno.EIO and not has_room(self.file.parent, _ROOM_BYTES)):
+        if is_full or (code == errno.EIO and not has_space_for(self.file.parent, _ROOM_BYTES)):
             raise StoreFull(f"no space left for {self.file}") from error
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
@@ -204,22 +204,22 @@ class LMDBBackend:
         """Return the size of the pages that are or have been in use."""
         return (int(self._env.info()["last_pgno"]) + 1) * self._page_bytes
 
-    def snapshot(self) -> Snapshot:
+    def snapshot(self) -> LMDBSnapshot:
         """Pin the current state so that another thread can copy it.
 
         Only one snapshot may exist at a time. No page is reused until it is released.
         """
         pages = int(self._env.info()["last_pgno"]) + 1
-        self._snapshot = Snapshot(self.file, self._env.begin(), self._page_bytes, pages)
+        self._snapshot = LMDBSnapshot(self.file, self._env.begin(), self._page_bytes, pages)
         return self._snapshot
 
     def trim(self) -> float:
         """Release some mapped pages if too many are resident, and return the seconds until the next call."""
         return self._resident.enforce()
 
-    def moment(self) -> "Moment":
+    def moment(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
-        moment = Moment(self._env.begin(), self._moments.discard)
+        moment = LMDBReadView(self._env.begin(), self._moments.discard)
         self._moments.add(moment)
         return moment
 
@@ -245,7 +245,7 @@ class LMDBBackend:
         # transaction.
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
         file.rename(self.file)
-        sync_folder(self.file.parent)
+        sync_directory(self.file.parent)
         self._env = _open_environment(self.file.parent, False, self._map_bytes_min)
         self._renew_reader()
         return retired
@@ -281,21 +281,21 @@ def _append(records: Sequence[tuple[bytes, bytes]], writer: Any) -> None:
         raise ValueError("records are not in order")
 
 
-class Moment:
+class LMDBReadView:
     """A point-in-time view of all keys and records.
 
     `items` may run on a thread other than the store's, with one reader at a time. `close` is called on the store's
     thread and waits for the batch that is being read.
     """
 
-    def __init__(self, transaction: Any, forget: Callable[["Moment"], None]) -> None:
+    def __init__(self, transaction: Any, forget: Callable[["LMDBReadView"], None]) -> None:
         self._transaction: Any = transaction
         self._forget = forget
         # If the transaction were aborted during a cursor operation, the cursor would follow freed pages.
         self._reading = Lock()
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over all (key, record) pairs in key order. Raises StoreDamaged if the view has been closed."""
+        """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt if the view has been closed."""
         with self._reading:
             cursor = self._require_transaction().cursor()
             is_found = cursor.first()
@@ -313,7 +313,7 @@ class Moment:
 
     def _require_transaction(self) -> Any:
         if self._transaction is None:
-            raise StoreDamaged("this moment of the store is over")
+            raise StoreCorrupt("this moment of the store is over")
         return self._transaction
 
     def close(self) -> None:
@@ -346,4 +346,4 @@ def _open_environment(folder: Path, read_only: bool, map_bytes_min: int, *, is_d
             max_readers=512,
         )
     except lmdb.Error as error:
-        raise StoreDamaged(f"{file} is not a usable store ({error}); move it away to have it rebuilt") from error
+        raise StoreCorrupt(f"{file} is not a usable store ({error}); move it away to have it rebuilt") from error

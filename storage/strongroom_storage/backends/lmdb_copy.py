@@ -17,7 +17,7 @@ _CHUNK_BYTES: Final = 1 << 20
 _NOT_OFFERED: Final = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
 
-class Snapshot:
+class LMDBSnapshot:
     """A pinned state of a store. Create and `release` it on the store's thread; `copy_to` may run on any thread."""
 
     def __init__(self, file: Path, transaction: Any, page_bytes: int, pages: int) -> None:

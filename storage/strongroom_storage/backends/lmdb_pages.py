@@ -9,7 +9,7 @@ from pathlib import Path
 from struct import Struct, error, unpack_from
 from typing import BinaryIO, Final
 
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 # Source: mdb.c of LMDB 0.9, with 64-bit numbers: MDB_meta, MDB_page, MDB_node, MDB_IDL.
 _FREE_ROOT_AT: Final = 80
@@ -22,8 +22,8 @@ _IS_BRANCH: Final = 1
 _IS_APART: Final = 1  # the value is stored in overflow pages
 
 
-def require_whole(file: Path, page_bytes: int, pages: int) -> None:
-    """Raise StoreDamaged if a page in use is missing, since reading it would cause a bus error.
+def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
+    """Raise StoreCorrupt if a page in use is missing, since reading it would cause a bus error.
 
     The caller must hold a read transaction.
     """
@@ -37,7 +37,7 @@ def require_whole(file: Path, page_bytes: int, pages: int) -> None:
             free = set()
     written = file.stat().st_size // page_bytes  # another process may have used some of them since
     if not free.issuperset(range(written, pages)):
-        raise StoreDamaged(f"{file} is cut short: {written} of {pages} pages; move it away to rebuild it")
+        raise StoreCorrupt(f"{file} is cut short: {written} of {pages} pages; move it away to rebuild it")
 
 
 def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:

@@ -20,9 +20,9 @@ RESIDENT_BYTES_MAX: Final = 144 << 20
 
 # Releasing the entire map at once would block requests for 10 ms.
 _PARTS: Final = 64
-LOOK_SECONDS: Final = 0.25
+CHECK_INTERVAL_SECONDS: Final = 0.25
 """Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 80 MB per interval."""
-PART_SECONDS: Final = 0.004
+RELEASE_INTERVAL_SECONDS: Final = 0.004
 """Delay before the next part of the map is released."""
 
 
@@ -47,18 +47,18 @@ class ResidentLimit:
             pages = int(_STATM.read_bytes().split()[2])
             size = self._file.stat().st_size  # release nothing if the file has been moved
         except (OSError, ValueError, IndexError):
-            return LOOK_SECONDS
+            return CHECK_INTERVAL_SECONDS
         if pages * _PAGE_BYTES <= self._resident_bytes_max:
-            return LOOK_SECONDS
+            return CHECK_INTERVAL_SECONDS
         self._mapping = self._mapping or find_mapping(self._file)
         if self._mapping is None:
-            return LOOK_SECONDS
+            return CHECK_INTERVAL_SECONDS
         start, length = self._mapping
         part_bytes = -(-min(length, size) // (_PARTS * _PAGE_BYTES)) * _PAGE_BYTES
         self._part = (self._part + 1) % _PARTS
         first = self._part * part_bytes
         self._madvise(start + first, max(0, min(part_bytes, length - first)), _MADV_DONTNEED)
-        return PART_SECONDS
+        return RELEASE_INTERVAL_SECONDS
 
 
 def find_mapping(file: Path) -> tuple[int, int] | None:

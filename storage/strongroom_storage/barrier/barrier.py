@@ -7,19 +7,27 @@ from typing import Final
 
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier import frame
-from strongroom_storage.barrier.keys import BEHIND, Keys
-from strongroom_storage.barrier.plain import plain_operations
+from strongroom_storage.barrier.keys import STALE_ROOT_KEY_MESSAGE, BarrierKeys
+from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.stored_keyring import StoredKeyring
-from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_PLAIN, GENERATION_PREFIX, INDEX, plain_key
+from strongroom_storage.entry import (
+    BODY_OFFSET,
+    FLAGS_BARRIER,
+    FLAGS_OFFSET,
+    FLAGS_PLAIN,
+    GENERATION_PREFIX,
+    INDEX,
+    encode_plain_key,
+)
 from strongroom_storage.errors import BarrierSealed, FrameInvalid, KeyTermUnknown, LogBusy, NotActive
 from strongroom_storage.log import Operation, WriteLog
 from strongroom_storage.overlay import Overlay
-from strongroom_storage.record_cache import CheckedCache, Decoded
+from strongroom_storage.record_cache import Decoded, RecordCache
 from strongroom_storage.view import StorageView
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 _KEYS_CLASS: Final = "keys"
-_FRAMED_AT: Final = BODY_AT + frame.HEADER.size
+_FRAMED_AT: Final = BODY_OFFSET + frame.HEADER.size
 
 
 class Barrier:
@@ -39,11 +47,11 @@ class Barrier:
     ) -> None:
         self.backend = backend
         self.all_read = all_read
-        self.checked = CheckedCache()
+        self.checked = RecordCache()
         self.in_flight = Overlay()
         self.whole = StorageView(self, "")
         self.is_sealed = True
-        self.keys = Keys(backend, partial(self.generation, _KEYS_CLASS))
+        self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
         self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
@@ -86,12 +94,12 @@ class Barrier:
 
     def get_plain(self, path: str) -> bytes | None:
         """Return a record written by `put_plain`, or None. Raises FrameInvalid for a record of another kind."""
-        record = self.backend.get(plain_key(path))
+        record = self.backend.get(encode_plain_key(path))
         if record is None:
             return None
-        if record[FLAGS_AT] != FLAGS_PLAIN:
+        if record[FLAGS_OFFSET] != FLAGS_PLAIN:
             raise FrameInvalid("a sealed record was found where a plain one belongs")
-        return record[BODY_AT:]
+        return record[BODY_OFFSET:]
 
     async def put_plain(self, records: Mapping[str, bytes | None]) -> int:
         """Write unencrypted records atomically; None deletes. Use this only for data that is read while sealed.
@@ -99,7 +107,7 @@ class Barrier:
         Raises KeyInvalid for a path outside of core/seal..., core/recovery... and core/hsm/...
         """
         self._log.admit()
-        return await self._log.submit(plain_operations(records))
+        return await self._log.submit(build_plain_operations(records))
 
     # Interface for views and transactions
 
@@ -128,20 +136,20 @@ class Barrier:
 
     def open(self, key: bytes, record: bytes) -> bytes:
         """Decrypt a record. Raises BarrierSealed, FrameInvalid or KeyTermUnknown."""
-        aead = self.keys.by_start.get(record[FLAGS_AT:_FRAMED_AT])
+        aead = self.keys.by_start.get(record[FLAGS_OFFSET:_FRAMED_AT])
         if aead is None:
             raise self._build_missing_key_error(record)
-        return frame.open_frame(aead, key, record, BODY_AT)
+        return frame.open_frame(aead, key, record, BODY_OFFSET)
 
     def _build_missing_key_error(self, record: bytes) -> BarrierSealed | FrameInvalid | KeyTermUnknown | NotActive:
         """Return the error that explains why no key matches a record."""
         if self.is_sealed:
             return BarrierSealed("the barrier is sealed")
         if self.keys.is_behind:
-            return NotActive(BEHIND)
-        if len(record) <= FLAGS_AT or record[FLAGS_AT] != FLAGS_BARRIER:
+            return NotActive(STALE_ROOT_KEY_MESSAGE)
+        if len(record) <= FLAGS_OFFSET or record[FLAGS_OFFSET] != FLAGS_BARRIER:
             return FrameInvalid("a record is of another kind than its key")
-        return KeyTermUnknown(f"the keyring holds no key term {frame.frame_term(record, BODY_AT)}")
+        return KeyTermUnknown(f"the keyring holds no key term {frame.read_frame_term(record, BODY_OFFSET)}")
 
     def admit(self) -> None:
         """Raise BarrierSealed, NotActive, LogBusy or LogFailed if a transaction may not be opened."""
@@ -151,7 +159,7 @@ class Barrier:
         self.keys.require_present()
         self._log.admit()
 
-    def submit(self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = ()) -> Ticket:
+    def submit(self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = ()) -> WriteFuture:
         """Encrypt and queue one transaction. Raises BarrierSealed or KeyTermExhausted without queuing anything.
 
         The objects in `decoded` update the cache once the transaction is applied, which saves decoding them again.
@@ -171,7 +179,9 @@ class Barrier:
         committed.on_settled(partial(self._complete_write, committed, list(writes), writer, decoded))
         return committed
 
-    def _complete_write(self, committed: Ticket, keys: list[bytes], writer: int, decoded: Sequence[Decoded]) -> None:
+    def _complete_write(
+        self, committed: WriteFuture, keys: list[bytes], writer: int, decoded: Sequence[Decoded]
+    ) -> None:
         for path, value, decode, found in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:

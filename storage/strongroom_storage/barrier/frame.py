@@ -22,7 +22,7 @@ def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
     return HEADER.pack(term, VERSION) + key.seal(plaintext, path)
 
 
-def frame_term(record: bytes, at: int = 0) -> int:
+def read_frame_term(record: bytes, at: int = 0) -> int:
     """Return the key term of the frame at offset `at`. Raises FrameInvalid."""
     if len(record) < at + OVERHEAD_BYTES:
         raise FrameInvalid("a frame is cut short")

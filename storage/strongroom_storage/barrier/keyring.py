@@ -6,7 +6,7 @@ from typing import Final, Self
 from strongroom_storage import codec
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.errors import CodecInvalid, StoreDamaged
+from strongroom_storage.errors import CodecInvalid, StoreCorrupt
 
 VERSION: Final = 1
 
@@ -86,18 +86,18 @@ class Keyring:
 
     @classmethod
     def opened(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
-        """Decrypt the output of `sealed`. Raises FrameInvalid for a wrong root key, StoreDamaged for corrupt data."""
+        """Decrypt the output of `sealed`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
-            raise StoreDamaged(f"the keyring has a format this program does not know; it knows {VERSION}")
+            raise StoreCorrupt(f"the keyring has a format this program does not know; it knows {VERSION}")
         plain = AEAD(root_key).open(sealed, path, 1)
         try:
             stored = codec.unpack(plain)
             terms = tuple(KeyTerm(int(t), SecretBytes(k), float(i), int(n)) for t, k, i, n in stored["terms"])
             operations_max, interval_seconds, is_enabled = stored["rotation"]
         except (CodecInvalid, KeyError, TypeError, ValueError) as error:
-            raise StoreDamaged("the keyring is not readable") from error
+            raise StoreCorrupt("the keyring is not readable") from error
         if not terms or any(len(t.key) != KEY_BYTES for t in terms):
-            raise StoreDamaged("the keyring holds no usable key")
+            raise StoreCorrupt("the keyring holds no usable key")
         return cls(terms, RotationConfig(int(operations_max), int(interval_seconds), bool(is_enabled)))
 
     def wipe(self) -> None:

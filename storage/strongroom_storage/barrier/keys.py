@@ -8,16 +8,21 @@ from typing import Final
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, Heirs, open_successor, seal_successor
+from strongroom_storage.barrier.root_key_transfer import (
+    SUCCESSOR_KEY,
+    RootKeyCandidates,
+    open_successor,
+    seal_successor,
+)
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_BARRIER, FLAGS_ROOT, KEYRING_KEY
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, KEYRING_KEY
 from strongroom_storage.errors import BarrierSealed, BarrierUninitialized, FrameInvalid, NotActive, RootKeyInvalid
 
-BEHIND: Final = "this node has yet to be handed the present root key"
+STALE_ROOT_KEY_MESSAGE: Final = "this node has yet to be handed the present root key"
 
 
-class Keys:
+class BarrierKeys:
     """The root key and the decrypted keyring. Both are absent while the barrier is sealed.
 
     `generation` returns the change counter of the stored keyring.
@@ -29,12 +34,12 @@ class Keys:
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.by_term: dict[int, AEAD] = {}
         self.by_start: dict[bytes, AEAD] = {}
-        """The ciphers by `record_start` prefix, for lookup on reads."""
+        """The ciphers by `build_record_prefix` prefix, for lookup on reads."""
         self.seal_record: Callable[[bytes, bytes], bytes] | None = None
         """Encrypts a key's value under the active term, and returns the record without its index."""
         self.replacements = 0
         """How many times the entire store has been replaced."""
-        self._heirs = Heirs()
+        self._heirs = RootKeyCandidates()
         self._backend = backend
         self._generation = generation
         self._seen_generation = 0
@@ -141,7 +146,7 @@ class Keys:
     def require_present(self) -> None:
         """Raise NotActive if the keys are stale, because the next keyring might not decrypt what they encrypt."""
         if self.is_behind:
-            raise NotActive(BEHIND)
+            raise NotActive(STALE_ROOT_KEY_MESSAGE)
 
     def counts(self) -> dict[int, int]:
         """Return the number of records that each term has encrypted."""
@@ -152,12 +157,12 @@ class Keys:
         record = self._backend.get(KEYRING_KEY)
         if record is None:
             raise BarrierUninitialized("the barrier is not initialized")
-        if record[FLAGS_AT] != FLAGS_ROOT:
+        if record[FLAGS_OFFSET] != FLAGS_ROOT:
             raise FrameInvalid("the keyring's record is of another kind")
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has a wrong length")
         try:
-            return Keyring.opened(root_key, KEYRING_KEY, record[BODY_AT:])
+            return Keyring.opened(root_key, KEYRING_KEY, record[BODY_OFFSET:])
         except FrameInvalid as error:
             raise RootKeyInvalid("the root key does not open the keyring") from error
 
@@ -175,12 +180,12 @@ class Keys:
         self.by_term = {t.term: known.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms}
         for term in keyring.terms:
             self.by_term[term.term].sealed = max(self.by_term[term.term].sealed, term.encryptions)
-        self.by_start = {record_start(term): aead for term, aead in self.by_term.items()}
+        self.by_start = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
         self.keyring = keyring
         self.is_behind = False
         self._seen_generation = self._generation()
         active = keyring.active.term
-        start, seal = record_start(active), self.by_term[active].seal
+        start, seal = build_record_prefix(active), self.by_term[active].seal
         self.seal_record = lambda key, value: start + seal(value, key)
 
     def _known(self, keyring: Keyring) -> dict[int, AEAD]:
@@ -189,6 +194,6 @@ class Keys:
         return {term.term: self.by_term[term.term] for term in keyring.terms if before.get(term.term) == term.key}
 
 
-def record_start(term: int) -> bytes:
+def build_record_prefix(term: int) -> bytes:
     """Return the bytes that follow the index in a record of a key term: kind, term and version."""
     return bytes([FLAGS_BARRIER]) + frame.HEADER.pack(term, frame.VERSION)

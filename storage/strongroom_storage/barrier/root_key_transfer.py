@@ -12,7 +12,7 @@ from typing import Final
 from strongroom_storage import codec
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_AT, FLAGS_BARRIER
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER
 from strongroom_storage.errors import CodecInvalid, FrameInvalid, RootKeyInvalid
 
 # Nested under the keyring's key, so that only the barrier can read or write it.
@@ -21,7 +21,7 @@ SUCCESSOR_KEY: Final = b"core/keyring/root-key"
 HANDED_OVER: Final = 2
 """The first node format in which members send each other a new root key. Older nodes read it from the store."""
 
-HEIRS_MAX: Final = 4
+CANDIDATES_MAX: Final = 4
 """How many pending root keys a node holds. No more rekeys than this are in flight at once."""
 
 
@@ -38,21 +38,21 @@ def open_successor(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
         raise RootKeyInvalid("the root key was replaced, and its successor cannot be opened") from error
 
 
-def successor_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
+def build_successor_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Build the record, without its index, from which nodes of the first release read the new root key."""
     return bytes([FLAGS_BARRIER]) + seal_successor(keys, root_key)
 
 
-class Heirs:
+class RootKeyCandidates:
     """Candidates for the next root key, latest first."""
 
     def __init__(self) -> None:
         self._keys: deque[SecretBytes] = deque()
 
     def add(self, root_key: bytes) -> None:
-        """Add a candidate, and wipe the oldest ones beyond `HEIRS_MAX`."""
+        """Add a candidate, and wipe the oldest ones beyond `CANDIDATES_MAX`."""
         self._keys.appendleft(SecretBytes(root_key))
-        while len(self._keys) > HEIRS_MAX:
+        while len(self._keys) > CANDIDATES_MAX:
             self._keys.pop().wipe()
 
     def candidates(self, keys: Mapping[int, AEAD], record: bytes | None) -> Iterator[bytes]:
@@ -60,7 +60,7 @@ class Heirs:
         for key in tuple(self._keys):
             yield key.reveal()
         if record is not None:
-            yield open_successor(keys, record[BODY_AT:])
+            yield open_successor(keys, record[BODY_OFFSET:])
 
     def adopt(self, root_key: bytes) -> None:
         """Wipe the candidate that has become the root key, and all older candidates."""

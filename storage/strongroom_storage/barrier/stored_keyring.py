@@ -8,12 +8,12 @@ from typing import Final
 
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
-from strongroom_storage.barrier.keys import Keys, record_start
-from strongroom_storage.barrier.plain import plain_operations
-from strongroom_storage.barrier.root_key_transfer import HANDED_OVER, SUCCESSOR_KEY, successor_record
+from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
+from strongroom_storage.barrier.plain import build_plain_operations
+from strongroom_storage.barrier.root_key_transfer import HANDED_OVER, SUCCESSOR_KEY, build_successor_record
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, value_key
+from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, encode_value_key
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown, RootKeyInvalid
 from strongroom_storage.log import Operation, WriteLog
 
@@ -40,7 +40,7 @@ class StoredKeyring:
         self,
         backend: Backend,
         log: WriteLog,
-        keys: Keys,
+        keys: BarrierKeys,
         clock: Callable[[], float],
         all_read: Callable[[int], bool],
     ) -> None:
@@ -62,7 +62,7 @@ class StoredKeyring:
             if self.is_initialized:
                 raise BarrierInitialized("the barrier is initialized already")
             keyring = Keyring.first(random_bytes(KEY_BYTES), self._clock())
-            await self._store_keyring(keyring, root_key, plain_operations(plain or {}))
+            await self._store_keyring(keyring, root_key, build_plain_operations(plain or {}))
             keyring.wipe()
 
     def status(self) -> KeyStatus:
@@ -102,13 +102,13 @@ class StoredKeyring:
         keys = self._keys
         async with self._lock:
             keyring = keys.required().counted(keys.counts()).rotated(random_bytes(KEY_BYTES), self._clock())
-            record = None if self._all_read(HANDED_OVER) else successor_record(keys.by_term, root_key)
+            record = None if self._all_read(HANDED_OVER) else build_successor_record(keys.by_term, root_key)
             keys.expect(root_key)
             await self._store_keyring(
                 keyring,
                 root_key,
                 [
-                    *plain_operations(plain or {}),
+                    *build_plain_operations(plain or {}),
                     (SUCCESSOR_KEY, record),
                     *_encrypt_records(keyring.active, renewed or {}),
                 ],
@@ -172,6 +172,6 @@ class StoredKeyring:
 
 def _encrypt_records(term: KeyTerm, values: Mapping[str, bytes | None]) -> list[Operation]:
     """Return the operations that write values under a key term that is not active yet."""
-    start, aead = record_start(term.term), AEAD(term.key.reveal())
-    keys = {value_key(path): value for path, value in values.items()}
+    start, aead = build_record_prefix(term.term), AEAD(term.key.reveal())
+    keys = {encode_value_key(path): value for path, value in values.items()}
     return [(key, None if value is None else start + aead.seal(value, key)) for key, value in keys.items()]

@@ -57,7 +57,7 @@ def random_uuid() -> str:
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{'89ab'[bits[8] & 3]}{digits[17:20]}-{digits[20:]}"
 
 
-def timed_uuid(now: float) -> str:
+def generate_uuid7(now: float) -> str:
     """Generate a UUID from a millisecond timestamp and 74 random bits (RFC 9562, version 7)."""
     digits = random_uuid()
     time = f"{int(now * 1000):012x}"

@@ -27,7 +27,7 @@ def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
     return header + AEAD(key).seal(plaintext, header)
 
 
-def envelope_key_id(envelope: bytes) -> str:
+def read_envelope_key_id(envelope: bytes) -> str:
     """Return an envelope's key ID, without authenticating it. Raises UnwrapFailed for a malformed envelope."""
     if len(envelope) < _KEY_ID_AT or not envelope.startswith(_MAGIC):
         raise UnwrapFailed("the wrapped key is not in a known form")
@@ -40,7 +40,7 @@ def envelope_key_id(envelope: bytes) -> str:
 
 def open_envelope(key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the key is wrong or the envelope was modified."""
-    envelope_key_id(envelope)
+    read_envelope_key_id(envelope)
     body_at = _KEY_ID_AT + envelope[_KEY_ID_AT - 1]
     try:
         return AEAD(key).open(envelope, envelope[:body_at], body_at)

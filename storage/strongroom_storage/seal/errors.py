@@ -7,7 +7,7 @@ class SealError(StorageError):
     """A seal or a ceremony failed. The message contains no secret and is safe to display."""
 
 
-class PlanInvalid(SealError):
+class SharePlanInvalid(SealError):
     """The number of shares or the threshold is invalid."""
 
 
@@ -15,7 +15,7 @@ class ShareInvalid(SealError):
     """Shares that cannot belong together, or that are not shares at all."""
 
 
-class CeremonyRefused(SealError):
+class CeremonyRejected(SealError):
     """A step does not match the ceremony's state: a wrong nonce, a repeated share, or no ceremony in progress."""
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.seal.errors import CeremonyRefused
+from strongroom_storage.seal.errors import CeremonyRejected
 from strongroom_storage.seal.shares import SharePlan
 
 NO_NONCE: Final = ""
@@ -101,7 +101,7 @@ class UnsealProgress:
 
 
 @dataclass(frozen=True, slots=True)
-class RekeyOrder:
+class RekeyParameters:
     """The parameters of a rekey: the number of shares, their PGP recipients, and whether verification is required."""
 
     plan: SharePlan
@@ -119,7 +119,7 @@ class RekeyProgress:
     a token `is_guarded`: canceling or replacing it also requires a token.
     """
 
-    order: RekeyOrder
+    order: RekeyParameters
     nonce: str
     given: ShareCollector = field(default_factory=ShareCollector)
     verification_nonce: str = NO_NONCE
@@ -135,14 +135,14 @@ class RekeyProgress:
     def offer(
         self, nonce: str, share: bytes, threshold: int, word: str = "generation", *, is_vouched: bool = False
     ) -> list[bytes] | None:
-        """Add an old share, and return the complete set once `threshold` is reached. Raises CeremonyRefused."""
+        """Add an old share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if self.is_verifying:
-            raise CeremonyRefused(
+            raise CeremonyRejected(
                 "rekey operation already finished; verification must be performed;"
                 f' nonce for the verification operation is "{self.verification_nonce}"'
             )
         if nonce != self.nonce:
-            raise CeremonyRefused(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
+            raise CeremonyRejected(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
         return _collect_share(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
 
     def await_verification(self, new_key: bytes, fresh_nonce: str) -> None:
@@ -152,11 +152,11 @@ class RekeyProgress:
         self.verification_nonce = fresh_nonce
 
     def offer_verification(self, nonce: str, share: bytes, *, is_vouched: bool = False) -> list[bytes] | None:
-        """Add a new share, and return the complete set at the *new* threshold. Raises CeremonyRefused."""
+        """Add a new share, and return the complete set at the *new* threshold. Raises CeremonyRejected."""
         if not self.is_verifying:
-            raise CeremonyRefused("no rekey verification in progress")
+            raise CeremonyRejected("no rekey verification in progress")
         if nonce != self.verification_nonce:
-            raise CeremonyRefused(
+            raise CeremonyRejected(
                 f'incorrect nonce supplied; nonce for this verify operation is "{self.verification_nonce}"'
             )
         return _collect_share(
@@ -194,9 +194,9 @@ class RootGeneration:
     is_guarded: bool = False
 
     def offer(self, nonce: str, share: bytes, threshold: int, *, is_vouched: bool = False) -> list[bytes] | None:
-        """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRefused."""
+        """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if nonce != self.nonce:
-            raise CeremonyRefused(
+            raise CeremonyRejected(
                 f'incorrect nonce supplied; nonce for this root generation operation is "{self.nonce}"'
             )
         return _collect_share(self.given, share, threshold, "generation operation", is_vouched=is_vouched)
@@ -208,14 +208,14 @@ class RootGeneration:
 
 
 def mask_token(token: str, otp: str) -> bytes:
-    """XOR a token with a one-time password. Raises CeremonyRefused if their lengths differ."""
+    """XOR a token with a one-time password. Raises CeremonyRejected if their lengths differ."""
     plain, mask = token.encode(), otp.encode()
     if len(plain) != len(mask):
-        raise CeremonyRefused("OTP string is wrong length")
+        raise CeremonyRejected("OTP string is wrong length")
     return bytes(left ^ right for left, right in zip(plain, mask, strict=True))
 
 
-def backup_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes]) -> dict[str, list[str]]:
+def group_by_fingerprint(fingerprints: Sequence[str], encrypted: Sequence[bytes]) -> dict[str, list[str]]:
     """Group hex-encoded encrypted shares by their recipient's fingerprint. A recipient may hold several."""
     backup: dict[str, list[str]] = {}
     for fingerprint, share in zip(fingerprints, encrypted, strict=True):
@@ -227,6 +227,6 @@ def _collect_share(
     collector: ShareCollector, share: bytes, threshold: int, name: str, *, is_vouched: bool
 ) -> list[bytes] | None:
     if collector.has(share):
-        raise CeremonyRefused(f"given key has already been provided during this {name}")
+        raise CeremonyRejected(f"given key has already been provided during this {name}")
     collector.add(share, is_vouched=is_vouched)
     return collector.take(threshold)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_storage.seal import shamir
-from strongroom_storage.seal.errors import PlanInvalid, ShareInvalid
+from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
 
 KEY_BYTES: Final = 32
 SHARE_BYTES_MIN: Final = 16
@@ -25,19 +25,19 @@ class SharePlan:
     threshold: int
 
     def check(self) -> None:
-        """Raise PlanInvalid if the plan is invalid, with Vault's messages and order of checks."""
+        """Raise SharePlanInvalid if the plan is invalid, with Vault's messages and order of checks."""
         if self.shares < 1:
-            raise PlanInvalid("shares must be at least one")
+            raise SharePlanInvalid("shares must be at least one")
         if self.threshold < 1:
-            raise PlanInvalid("threshold must be at least one")
+            raise SharePlanInvalid("threshold must be at least one")
         if self.shares > 1 and self.threshold == 1:
-            raise PlanInvalid("threshold must be greater than one for multiple shares")
+            raise SharePlanInvalid("threshold must be greater than one for multiple shares")
         if self.shares > shamir.SHARES_MAX:
-            raise PlanInvalid("shares must be less than 256")
+            raise SharePlanInvalid("shares must be less than 256")
         if self.threshold > shamir.SHARES_MAX:
-            raise PlanInvalid("threshold must be less than 256")
+            raise SharePlanInvalid("threshold must be less than 256")
         if self.threshold > self.shares:
-            raise PlanInvalid("threshold cannot be larger than shares")
+            raise SharePlanInvalid("threshold cannot be larger than shares")
 
 
 def split_key(key: bytes, plan: SharePlan, entropy: Callable[[int], bytes]) -> list[bytes]:
@@ -48,7 +48,7 @@ def split_key(key: bytes, plan: SharePlan, entropy: Callable[[int], bytes]) -> l
     return shamir.split(key, plan.shares, plan.threshold, entropy)
 
 
-def join_key(shares: Sequence[bytes], threshold: int) -> bytes:
+def combine_shares(shares: Sequence[bytes], threshold: int) -> bytes:
     """Reconstruct a key from `threshold` shares. Only decrypting with the key shows whether it is correct.
 
     Raises ShareInvalid.
@@ -79,7 +79,7 @@ def decode_share(typed: str) -> bytes:
     return share
 
 
-def check_belongs(share: bytes, threshold: int) -> None:
+def check_share_length(share: bytes, threshold: int) -> None:
     """Raise ShareInvalid if a share has the wrong length for a key with this threshold.
 
     One bad share invalidates the entire set, so it must be rejected before it is collected.

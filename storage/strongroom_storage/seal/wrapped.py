@@ -45,7 +45,7 @@ def seal_wrapped(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> byte
     return header + AEAD(data_key).seal(plaintext, header)
 
 
-def wrapped_key(envelope: bytes) -> WrappedKey:
+def read_wrapped_key(envelope: bytes) -> WrappedKey:
     """Return the part of an envelope that the KMS must unwrap. Raises UnwrapFailed for a malformed envelope."""
     return _parse_envelope(envelope)[0]
 

@@ -12,17 +12,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongroom_cluster.archive import layout, reader, tar
-from strongroom_cluster.archive.layout import Facts
+from strongroom_cluster.archive.layout import ArchiveOrigin
 from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
-from strongroom_cluster.archive.writer import Archive
+from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.raft import snapshot
 from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.snapshot import Meter, Parser, stream
+from strongroom_cluster.raft.snapshot import SnapshotParser, StreamSizeCounter, stream_snapshot
 from strongroom_storage.backends.inmem import InmemBackend
 
 ROOT_KEY = bytes(range(32))
-FACTS = Facts("1.15.2", "2026-01-02T03:04:05Z", 1_767_323_045, "cluster-id", "name", {"type": "shamir"}, 3)
+FACTS = ArchiveOrigin("1.15.2", "2026-01-02T03:04:05Z", 1_767_323_045, "cluster-id", "name", {"type": "shamir"}, 3)
 MEMBERS = Members({"n1": "a:1", "n0": "b:1"}, {"n2": "c:1"})
 RECORDS = {b"logical/%04d" % number: bytes([number % 256]) * (number % 40 + 10) for number in range(400)}
 RESERVED = {b"\x00applied": b"a" * 16, b"\x00members": b"m", b"\x00generation/policy": b"\x00" * 7 + b"\x05"}
@@ -36,7 +36,7 @@ def backend(records=RECORDS):
 
 
 def write(records=RECORDS, root_key=ROOT_KEY):
-    archive = Archive(backend(records).moment(), (77, 5), MEMBERS, FACTS, layout.SumsSeal(root_key))
+    archive = ArchiveWriter(backend(records).moment(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(root_key))
     return b"".join(archive.pieces())
 
 
@@ -71,7 +71,7 @@ def packed(*members, compress=gzip.compress, end=True):
 @pytest.mark.parametrize("step", [1, 511, 100_000])
 def test_what_was_written_is_read(step):
     contents, state = read(WHOLE, step)
-    parser = Parser()
+    parser = SnapshotParser()
     found = dict(parser.take(state))
     assert parser.is_whole
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
@@ -112,9 +112,9 @@ def test_a_long_measure_gives_signs_of_life(monkeypatch):
 
     monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
-    pieces = list(Archive(backend().moment(), (77, 5), MEMBERS, FACTS, layout.SumsSeal(ROOT_KEY)).pieces())
+    pieces = list(ArchiveWriter(backend().moment(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).pieces())
     assert sum(piece == writer._NOTHING for piece in pieces) > 50
-    assert sorted(Parser().take(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
+    assert sorted(SnapshotParser().take(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
     assert read(b"".join(pieces))[0].index == 77
 
 
@@ -134,18 +134,18 @@ def test_the_length_of_a_stream_is_known_before(sizes, block):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(snapshot, "BLOCK_BYTES", block)
         items = [(b"k" * key, b"r" * record) for key, record in sizes]
-        meter = Meter()
+        meter = StreamSizeCounter()
         for key, record in items:
             meter.add(key, record)
-        assert meter.total() == len(b"".join(stream(iter(items), 7, 3)))
+        assert meter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
 
 
 def test_the_length_of_a_stream_of_many_small_records():
     items = [(b"%06d" % number, b"x") for number in range(40_000)]
-    meter = Meter()
+    meter = StreamSizeCounter()
     for key, record in items:
         meter.add(key, record)
-    assert meter.total() == len(b"".join(stream(iter(items), 7, 3)))
+    assert meter.total() == len(b"".join(stream_snapshot(iter(items), 7, 3)))
 
 
 # What somebody may have done to it
@@ -199,13 +199,20 @@ def test_wrong_sums_are_refused():
         sums.splitlines(keepends=True)[0], sums.upper(), sums.replace(b"  ", b" "), sums + b"\xff",
     ):  # fmt: skip
         with pytest.raises(ArchiveInvalid, match="SHA256SUMS"):
-            read(packed((layout.META, meta), (layout.STATE, state), (layout.SUMS, wrong), (layout.SEALED, sealed)))
+            read(
+                packed(
+                    (layout.META_FILE, meta),
+                    (layout.STATE_FILE, state),
+                    (layout.SUMS_FILE, wrong),
+                    (layout.SEALED_SUMS_FILE, sealed),
+                )
+            )
 
 
 def test_a_seal_is_of_one_key_and_of_these_sums():
-    sums, sealed = b"sums", layout.SumsSeal(ROOT_KEY).seal(b"sums")
+    sums, sealed = b"sums", layout.SumsSealer(ROOT_KEY).seal(b"sums")
     assert layout.is_sealed_by(ROOT_KEY, sums, sealed)
-    assert layout.SumsSeal(ROOT_KEY).seal(sums) != sealed
+    assert layout.SumsSealer(ROOT_KEY).seal(sums) != sealed
     assert not layout.is_sealed_by(ROOT_KEY[::-1], sums, sealed)
     assert not layout.is_sealed_by(ROOT_KEY, b"Sums", sealed)
     for at in range(len(sealed)):
@@ -222,10 +229,17 @@ def test_a_seal_is_of_one_key_and_of_these_sums():
 def test_what_tells_nothing_sensible_is_refused(told):
     state = files()["state.bin"]
     sums = layout.encode_sums({
-        layout.META: hashlib.sha256(told).hexdigest(), layout.STATE: hashlib.sha256(state).hexdigest()
+        layout.META_FILE: hashlib.sha256(told).hexdigest(), layout.STATE_FILE: hashlib.sha256(state).hexdigest()
     })  # fmt: skip
     with pytest.raises(ArchiveInvalid):
-        read(packed((layout.META, told), (layout.STATE, state), (layout.SUMS, sums), (layout.SEALED, b"")))
+        read(
+            packed(
+                (layout.META_FILE, told),
+                (layout.STATE_FILE, state),
+                (layout.SUMS_FILE, sums),
+                (layout.SEALED_SUMS_FILE, b""),
+            )
+        )
 
 
 def member(kind, name="meta.json", **more):
@@ -268,16 +282,16 @@ def test_sizes_are_bounded_before_anything_is_taken():
         reading.take(WHOLE)
     assert not taken
     for name, limit in (
-        (layout.META, layout.META_BYTES_MAX),
-        (layout.SUMS, layout.SUMS_BYTES_MAX),
-        (layout.SEALED, 4096),
+        (layout.META_FILE, layout.META_BYTES_MAX),
+        (layout.SUMS_FILE, layout.SUMS_BYTES_MAX),
+        (layout.SEALED_SUMS_FILE, 4096),
     ):
         with pytest.raises(ArchiveInvalid, match="larger"):
             read(packed((name, bytes(limit + 1))))
 
 
 def test_a_size_of_any_form_is_read_or_refused():
-    whole = bytearray(tar.header("state.bin", 5, 0))
+    whole = bytearray(tar.build_header("state.bin", 5, 0))
     for field, wanted in (
         (b"00000000005\x00", 5), (b"5          \x00", 5), (b"\x80" + bytes(10) + b"\x05", 5), (b"\xff" * 12, None),
         (b"-0000000005\x00", None), (b"0000000008\x00\x00", None), (b"            ", None), (b"\x80" + b"\xff" * 11, None),
@@ -297,7 +311,7 @@ def test_a_size_of_any_form_is_read_or_refused():
 
 def test_a_state_beyond_eight_gigabytes_has_a_header():
     taken = TarReader({"state.bin": 1 << 50})
-    assert list(taken.take(tar.header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
+    assert list(taken.take(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
 
 
 def test_a_gzip_bomb_is_bounded():
@@ -346,8 +360,8 @@ def test_garbage_is_refused(data):
 
 
 def test_which_records_belong_into_an_archive():
-    assert layout.belongs(b"core/keyring")
-    assert layout.belongs(b"\x00generation/keys")
-    assert not layout.belongs(b"\x00applied")
-    assert not layout.belongs(b"\x00members")
-    assert not layout.belongs(b"\x00anything")
+    assert layout.is_archived(b"core/keyring")
+    assert layout.is_archived(b"\x00generation/keys")
+    assert not layout.is_archived(b"\x00applied")
+    assert not layout.is_archived(b"\x00members")
+    assert not layout.is_archived(b"\x00anything")

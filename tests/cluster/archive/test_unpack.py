@@ -10,22 +10,22 @@ import pytest
 
 from strongroom_cluster.archive import layout
 from strongroom_cluster.archive import unpack as unpacking
-from strongroom_cluster.archive.layout import Facts
+from strongroom_cluster.archive.layout import ArchiveOrigin
 from strongroom_cluster.archive.tar import ArchiveInvalid
-from strongroom_cluster.archive.unpack import ForeignKeys, Present, unpack
-from strongroom_cluster.archive.writer import Archive
-from strongroom_cluster.formats import NEWEST, OLDEST
+from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, RestoreContext, unpack_archive
+from strongroom_cluster.archive.writer import ArchiveWriter
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.raft.membership import MEMBERS_KEY, Members
 from strongroom_cluster.raft.restore import staging
-from strongroom_cluster.raft.restore.staging import StageDraft, StageRefused
-from strongroom_cluster.raft.snapshot import stream
+from strongroom_cluster.raft.restore.staging import StageDraft, StagingRejected
+from strongroom_cluster.raft.snapshot import stream_snapshot
 from strongroom_cluster.store import open_store
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import APPLIED_KEY
 
 ROOT, OTHER_ROOT = bytes(range(32)), bytes(range(32))[::-1]
-FACTS = Facts("1", "now", 1, "id", "name", {}, 1)
+FACTS = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)
 
 
 async def made(*, root=ROOT, rotates=False, count=5):
@@ -47,10 +47,10 @@ async def put(store, path, value):
     return await tx.commit()
 
 
-def archive(store, root=ROOT, position=None, version=OLDEST):
+def archive(store, root=ROOT, position=None, version=OLDEST_FORMAT):
     position = position or (store.applied_index, 1)
     members = Members({"n": "a:1"}, format=version)
-    return b"".join(Archive(store.backend.moment(), position, members, FACTS, layout.SumsSeal(root)).pieces())
+    return b"".join(ArchiveWriter(store.backend.moment(), position, members, FACTS, layout.SumsSealer(root)).pieces())
 
 
 class Staging:
@@ -62,7 +62,7 @@ class Staging:
         file.write_bytes(data)
         draft = StageDraft(self.folder, "built")
         try:
-            return unpack(file, draft, Present(root, index, **more), judge, is_forced=forced)
+            return unpack_archive(file, draft, RestoreContext(root, index, **more), judge, is_forced=forced)
         except BaseException:
             draft.discard()
             raise
@@ -98,7 +98,7 @@ async def test_a_state_is_staged_twice_and_opens(place):
 
 async def test_other_keys_need_force(place):
     data = archive(await made(root=OTHER_ROOT), OTHER_ROOT)
-    with pytest.raises(ForeignKeys):
+    with pytest.raises(ArchiveKeysMismatch):
         place.unpack(data)
     unpacked = place.unpack(data, forced=True)
     assert not unpacked.has_same_keys
@@ -111,7 +111,7 @@ async def test_before_a_rekey_needs_force(place):
     store = await made()
     data = archive(store)
     await store.barrier.keyring.rekey(OTHER_ROOT)
-    with pytest.raises(ForeignKeys):
+    with pytest.raises(ArchiveKeysMismatch):
         place.unpack(data, root=OTHER_ROOT)
     assert not place.unpack(data, root=OTHER_ROOT, forced=True).has_same_keys
 
@@ -133,48 +133,54 @@ def packed(files):
 
 def resummed(files):
     """As somebody would who has no keys: the sums fit, their seal does not."""
-    digests = {name: hashlib.sha256(files[name]).hexdigest() for name in (layout.META, layout.STATE)}
-    return packed({**files, layout.SUMS: layout.encode_sums(digests)})
+    digests = {name: hashlib.sha256(files[name]).hexdigest() for name in (layout.META_FILE, layout.STATE_FILE)}
+    return packed({**files, layout.SUMS_FILE: layout.encode_sums(digests)})
 
 
 async def test_an_edited_archive_is_refused_without_force(place):
     store = await made()
     files = unpacked_files(archive(store))
-    records = [(key, record) for key, record in store.backend.moment().items() if layout.belongs(key)]
+    records = [(key, record) for key, record in store.backend.moment().items() if layout.is_archived(key)]
     less = [(key, record) for key, record in records if key != b"logical/3"]
-    state = b"".join(stream(iter(less), store.applied_index, 1))
-    meta = files[layout.META].replace(b'"size": %d' % len(files[layout.STATE]), b'"size": %d' % len(state))
-    edited = {**files, layout.META: meta, layout.STATE: state}
+    state = b"".join(stream_snapshot(iter(less), store.applied_index, 1))
+    meta = files[layout.META_FILE].replace(b'"size": %d' % len(files[layout.STATE_FILE]), b'"size": %d' % len(state))
+    edited = {**files, layout.META_FILE: meta, layout.STATE_FILE: state}
     with pytest.raises(ArchiveInvalid, match="SHA256SUMS"):
         place.unpack(packed(edited))
     with pytest.raises(ArchiveInvalid, match="without its keys"):
         place.unpack(resummed(edited))
     assert place.unpack(resummed(edited), forced=True).has_same_keys
-    other = {**files, layout.SEALED: layout.SumsSeal(OTHER_ROOT).seal(files[layout.SUMS])}
+    other = {**files, layout.SEALED_SUMS_FILE: layout.SumsSealer(OTHER_ROOT).seal(files[layout.SUMS_FILE])}
     with pytest.raises(ArchiveInvalid, match="without its keys"):
         place.unpack(packed(other))
 
 
 async def test_an_archive_waits_until_all_nodes_can_read_it(place):
     store = await made()
-    newer = archive(store, version=NEWEST)
+    newer = archive(store, version=LATEST_FORMAT)
     with pytest.raises(ArchiveInvalid, match="upgrade all of them first"):
-        place.unpack(newer, format=OLDEST)
-    assert place.unpack(newer).contents.format == NEWEST
-    assert place.unpack(archive(store), format=OLDEST).contents.format == OLDEST
+        place.unpack(newer, format=OLDEST_FORMAT)
+    assert place.unpack(newer).contents.format == LATEST_FORMAT
+    assert place.unpack(archive(store), format=OLDEST_FORMAT).contents.format == OLDEST_FORMAT
 
 
 def forged(store, records, position=None):
     """An archive by somebody who has the keys, with any records."""
     index, term = position or (store.applied_index, 1)
-    state = b"".join(stream(iter(sorted(records)), index, term))
+    state = b"".join(stream_snapshot(iter(sorted(records)), index, term))
     meta = layout.encode_meta(FACTS, Members(), (store.applied_index, 1), len(state), {})
     digests = {
-        name: hashlib.sha256(content).hexdigest() for name, content in ((layout.META, meta), (layout.STATE, state))
+        name: hashlib.sha256(content).hexdigest()
+        for name, content in ((layout.META_FILE, meta), (layout.STATE_FILE, state))
     }
     sums = layout.encode_sums(digests)
     return packed(
-        {layout.META: meta, layout.STATE: state, layout.SUMS: sums, layout.SEALED: layout.SumsSeal(ROOT).seal(sums)}
+        {
+            layout.META_FILE: meta,
+            layout.STATE_FILE: state,
+            layout.SUMS_FILE: sums,
+            layout.SEALED_SUMS_FILE: layout.SumsSealer(ROOT).seal(sums),
+        }
     )
 
 
@@ -191,14 +197,14 @@ STAMP = (1).to_bytes(8, "big")
 @pytest.mark.parametrize("forced", [False, True])
 async def test_records_that_no_store_holds_are_refused(place, key, record, forced):
     store = await made()
-    records = {found: kept for found, kept in store.backend.moment().items() if layout.belongs(found)}
+    records = {found: kept for found, kept in store.backend.moment().items() if layout.is_archived(found)}
     with pytest.raises(ArchiveInvalid):
         place.unpack(forged(store, {**records, key: record}.items()), forced=forced)
 
 
 async def test_without_a_keyring_or_of_another_moment_it_is_refused(place):
     store = await made()
-    records = [(key, kept) for key, kept in store.backend.moment().items() if layout.belongs(key)]
+    records = [(key, kept) for key, kept in store.backend.moment().items() if layout.is_archived(key)]
     with pytest.raises(ArchiveInvalid, match="no keyring"):
         place.unpack(forged(store, [pair for pair in records if pair[0] != b"core/keyring"]), forced=True)
     with pytest.raises(ArchiveInvalid, match="another moment"):
@@ -262,7 +268,7 @@ async def test_a_state_that_does_not_fit_is_refused(place, monkeypatch):
     data = archive(store)
     for module in (staging, unpacking):
         monkeypatch.setattr(module, "SPARE_BYTES", 1 << 60)
-    with pytest.raises(StageRefused, match="must stay free"):
+    with pytest.raises(StagingRejected, match="must stay free"):
         place.unpack(data)
     monkeypatch.setattr(staging, "SPARE_BYTES", 0)
     with pytest.raises(ArchiveInvalid, match="larger"):

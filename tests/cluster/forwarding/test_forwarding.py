@@ -11,16 +11,21 @@ from support.loopback import LoopbackServer
 
 from strongroom_cluster import listener
 from strongroom_cluster.forwarding import frames, link, receiver, sender
-from strongroom_cluster.forwarding.frames import Ask, Reply, Welcome, encode
+from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode
 from strongroom_cluster.forwarding.link import PROTOCOLS
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardedResponse,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.listener import ClusterListener
-from strongroom_cluster.raft.certificates import issue, make_authority, make_context
-from strongroom_cluster.raft.rejections import Refusals
+from strongroom_cluster.raft.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.raft.rejections import RejectionLog
 
-AUTHORITY = make_authority(time.time())
+AUTHORITY = generate_ca(time.time())
 HOST = "127.0.0.1"
 
 
@@ -28,17 +33,17 @@ class Active:
     """An active node that answers on command."""
 
     def __init__(self, name: str = "n1") -> None:
-        self.seen: list[Forwarded] = []
+        self.seen: list[ForwardedRequest] = []
         self.members = {"n2", "n3"}
         self.changed = asyncio.Event()
         self.gate = asyncio.Event()
         self.cancelled = 0
-        self.receiver = ForwardReceiver(self.handle, self.members.__contains__, Refusals())
+        self.receiver = ForwardReceiver(self.handle, self.members.__contains__, RejectionLog())
         self.listener = ClusterListener(
             HOST,
             0,
             dict.fromkeys(PROTOCOLS, self.receiver.make_link),
-            issue(AUTHORITY, name, time.time()),
+            issue_node_certificate(AUTHORITY, name, time.time()),
             self.receiver.refusals,
             handshake_seconds_max=0.5,
         )
@@ -48,7 +53,7 @@ class Active:
     def address(self) -> str:
         return f"{HOST}:{self.listener.port}"
 
-    async def handle(self, request: Forwarded) -> Answer:
+    async def handle(self, request: ForwardedRequest) -> ForwardedResponse:
         self.seen.append(request)
         self.changed.set()
         match request.header.get("do"):
@@ -60,12 +65,12 @@ class Active:
                     self.changed.set()
                     raise
             case "refuse":
-                raise ForwardRefused("not active")
+                raise ForwardRejected("not active")
             case "break":
                 raise RuntimeError("secret detail")
             case "large":
-                return Answer({}, bytes(frames.PAYLOAD_BYTES_MAX + 1))
-        return Answer({"from": "n1"}, request.payload[::-1])
+                return ForwardedResponse({}, bytes(frames.PAYLOAD_BYTES_MAX + 1))
+        return ForwardedResponse({"from": "n1"}, request.payload[::-1])
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         await self.listener.close()
@@ -87,12 +92,12 @@ async def active() -> AsyncIterator[Active]:
 
 @pytest.fixture
 async def standby() -> AsyncIterator[ForwardSender]:
-    made = ForwardSender(issue(AUTHORITY, "n2", time.time()))
+    made = ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time()))
     yield made
     await made.close()
 
 
-async def start(active: Active, standby: ForwardSender, **header: str) -> asyncio.Task[Answer]:
+async def start(active: Active, standby: ForwardSender, **header: str) -> asyncio.Task[ForwardedResponse]:
     count = len(active.seen)
     task = asyncio.ensure_future(standby.forward("n1", active.address, header, b"abc", 5))
     await active.until(lambda: len(active.seen) > count)
@@ -107,7 +112,7 @@ async def settle(condition) -> None:
 
 async def test_an_answer_comes_back(active: Active, standby: ForwardSender) -> None:
     answer = await standby.forward("n1", active.address, {"kind": "x"}, b"abc", 5)
-    assert answer == Answer({"from": "n1"}, b"cba")
+    assert answer == ForwardedResponse({"from": "n1"}, b"cba")
     assert active.seen[0].peer == "n2"
     assert active.seen[0].header == {"kind": "x"}
     assert 4 < active.seen[0].patience_seconds <= 5
@@ -133,23 +138,23 @@ async def test_a_large_payload_passes(active: Active, standby: ForwardSender) ->
 
 
 async def test_the_active_node_may_refuse(active: Active, standby: ForwardSender) -> None:
-    with pytest.raises(ForwardRefused, match="not active"):
+    with pytest.raises(ForwardRejected, match="not active"):
         await standby.forward("n1", active.address, {"do": "refuse"}, b"", 5)
 
 
 async def test_a_fault_of_the_active_node_is_unknown_and_tells_nothing(active: Active, standby: ForwardSender) -> None:
-    with capture_logs() as logs, pytest.raises(ForwardUnknown) as caught:
+    with capture_logs() as logs, pytest.raises(ForwardOutcomeUnknown) as caught:
         await standby.forward("n1", active.address, {"do": "break"}, b"", 5)
     assert "secret" not in str(caught.value)
     assert "secret" not in str(logs)
-    with pytest.raises(ForwardUnknown, match="too large"):
+    with pytest.raises(ForwardOutcomeUnknown, match="too large"):
         await standby.forward("n1", active.address, {"do": "large"}, b"", 5)
 
 
 async def test_what_cannot_be_sent_is_refused(active: Active, standby: ForwardSender, monkeypatch) -> None:
     await standby.forward("n1", active.address, {}, b"", 5)
     monkeypatch.setattr(frames, "PAYLOAD_BYTES_MAX", 10)
-    with pytest.raises(ForwardRefused, match="10 bytes"):
+    with pytest.raises(ForwardRejected, match="10 bytes"):
         await standby.forward("n1", active.address, {}, bytes(11), 5)
     assert len(active.seen) == 1
 
@@ -157,7 +162,7 @@ async def test_what_cannot_be_sent_is_refused(active: Active, standby: ForwardSe
 async def test_nobody_there_is_refused(active: Active, standby: ForwardSender) -> None:
     address = active.address
     await active.close()
-    with pytest.raises(ForwardRefused, match="reached"):
+    with pytest.raises(ForwardRejected, match="reached"):
         await standby.forward("n1", address, {}, b"", 5)
 
 
@@ -165,9 +170,9 @@ async def test_a_silent_server_is_refused_in_time() -> None:
     async def silent(reader, writer) -> None:
         await reader.read()
 
-    standby = ForwardSender(issue(AUTHORITY, "n2", time.time()), connect_seconds_max=0.05)
+    standby = ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time()), connect_seconds_max=0.05)
     async with LoopbackServer(silent) as server:
-        with pytest.raises(ForwardRefused):
+        with pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
         await standby.close()
 
@@ -175,7 +180,7 @@ async def test_a_silent_server_is_refused_in_time() -> None:
 async def test_a_lost_connection_is_unknown(active: Active, standby: ForwardSender) -> None:
     task = await start(active, standby, do="wait")
     next(iter(active.receiver._links)).end()
-    with pytest.raises(ForwardUnknown, match="lost"):
+    with pytest.raises(ForwardOutcomeUnknown, match="lost"):
         await task
     await active.until(lambda: active.cancelled == 1)
     assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
@@ -183,7 +188,7 @@ async def test_a_lost_connection_is_unknown(active: Active, standby: ForwardSend
 
 
 async def test_a_time_out_is_unknown_and_cancels(active: Active, standby: ForwardSender) -> None:
-    with pytest.raises(ForwardUnknown, match="in time"):
+    with pytest.raises(ForwardOutcomeUnknown, match="in time"):
         await standby.forward("n1", active.address, {"do": "wait"}, b"", 0.1)
     await settle(lambda: active.receiver.running == 0)
     assert len(active.seen) == 1
@@ -213,7 +218,7 @@ async def test_leaving_refuses_what_was_not_begun_and_finishes_the_rest(active: 
     closing = asyncio.ensure_future(active.close(5))
     await settle(lambda: active.receiver.is_leaving)
     # Sent before the notice has been read: what counts is where it arrives.
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
     assert (await begun).payload == b"cba"
@@ -224,16 +229,16 @@ async def test_leaving_refuses_what_was_not_begun_and_finishes_the_rest(active: 
 async def test_a_grace_that_ends_is_unknown(active: Active, standby: ForwardSender) -> None:
     begun = await start(active, standby, do="wait")
     await active.close(0.01)
-    with pytest.raises(ForwardUnknown):
+    with pytest.raises(ForwardOutcomeUnknown):
         await begun
 
 
 async def test_closing_the_sender_ends_everything(active: Active, standby: ForwardSender) -> None:
     begun = await start(active, standby, do="wait")
     await standby.close()
-    with pytest.raises(ForwardUnknown):
+    with pytest.raises(ForwardOutcomeUnknown):
         await begun
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
 
 
@@ -241,7 +246,7 @@ async def test_a_closing_sender_waits_for_answers_for_a_while(active: Active, st
     begun = await start(active, standby, do="wait")
     closing = asyncio.ensure_future(standby.close(5))
     await asyncio.sleep(0.01)
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
     assert (await begun).payload == b"cba"
@@ -274,21 +279,21 @@ async def test_concurrent_requests_reach_different_nodes(active: Active, standby
     responses = await asyncio.gather(*requests, return_exceptions=True)
     await standby.close()
     await other.close()
-    assert responses == [Answer({"from": "n1"}, b"ba")] * 2
+    assert responses == [ForwardedResponse({"from": "n1"}, b"ba")] * 2
 
 
 async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSender, monkeypatch) -> None:
-    monkeypatch.setattr(sender, "FLIGHT_MAX", 2)
+    monkeypatch.setattr(sender, "IN_FLIGHT_MAX", 2)
     monkeypatch.setattr(sender, "WAITING_MAX", 2)
     held = [await start(active, standby, do="wait") for _ in range(2)]
     waiting = [asyncio.ensure_future(standby.forward("n1", active.address, {}, b"%d" % n, 5)) for n in range(2)]
     await asyncio.sleep(0)
-    with pytest.raises(ForwardRefused, match="too many"):
+    with pytest.raises(ForwardRejected, match="too many"):
         await standby.forward("n1", active.address, {}, b"", 5)
     waiting[0].cancel()
     late = standby.forward("n1", active.address, {}, b"", 0.05)
     await asyncio.sleep(0)
-    with pytest.raises(ForwardRefused, match="in time"):  # never sent
+    with pytest.raises(ForwardRejected, match="in time"):  # never sent
         await late
     assert len(active.seen) == 2
     active.gate.set()
@@ -299,7 +304,7 @@ async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSe
 
 
 async def test_bytes_in_flight_are_bounded(active: Active, standby: ForwardSender, monkeypatch) -> None:
-    monkeypatch.setattr(sender, "FLIGHT_BYTES_MAX", 10)
+    monkeypatch.setattr(sender, "IN_FLIGHT_BYTES_MAX", 10)
     assert (await standby.forward("n1", active.address, {}, bytes(50), 5)).payload == bytes(50)  # alone it may
     held = await start(active, standby, do="wait")
     late = asyncio.ensure_future(standby.forward("n1", active.address, {}, bytes(9), 5))
@@ -313,7 +318,7 @@ async def test_bytes_in_flight_are_bounded(active: Active, standby: ForwardSende
 async def test_a_busy_active_node_refuses(active: Active, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(receiver, "RUNNING_MAX", 1)
     held = await start(active, standby, do="wait")
-    with pytest.raises(ForwardRefused, match="busy"):
+    with pytest.raises(ForwardRejected, match="busy"):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.gate.set()
     await held
@@ -322,17 +327,17 @@ async def test_a_busy_active_node_refuses(active: Active, standby: ForwardSender
 async def test_a_removed_member_is_refused_at_once(active: Active, standby: ForwardSender) -> None:
     await standby.forward("n1", active.address, {}, b"", 5)
     active.members.remove("n2")
-    with pytest.raises(ForwardRefused, match="no member"):
+    with pytest.raises(ForwardRejected, match="no member"):
         await standby.forward("n1", active.address, {}, b"", 5)
     active.receiver.keep_members()
     await settle(lambda: not standby._open)
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)
     assert len(active.seen) == 1
 
 
 async def test_a_node_of_another_name_is_not_sent_anything(active: Active, standby: ForwardSender) -> None:
-    with capture_logs() as logs, pytest.raises(ForwardRefused):
+    with capture_logs() as logs, pytest.raises(ForwardRejected):
         await standby.forward("n9", active.address, {}, b"", 5)
     assert logs[0]["reason"] == "another node answers at this address"
     assert not active.seen
@@ -344,8 +349,8 @@ async def test_a_node_of_another_name_is_not_sent_anything(active: Active, stand
 def context(
     name: str = "n2", authority=AUTHORITY, now: float | None = None, alpn: str = next(iter(PROTOCOLS))
 ) -> ssl.SSLContext:
-    credentials = issue(authority, name, now or time.time(), also_trusted=AUTHORITY.certificate)
-    return make_context(credentials, is_server=False, protocols=[alpn] if alpn else [])
+    credentials = issue_node_certificate(authority, name, now or time.time(), also_trusted=AUTHORITY.certificate)
+    return create_tls_context(credentials, is_server=False, protocols=[alpn] if alpn else [])
 
 
 def nameless(version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3) -> ssl.SSLContext:
@@ -372,7 +377,7 @@ async def call(active: Active, tls: ssl.SSLContext, data: bytes) -> bytes:
         writer.transport.abort()
 
 
-ASK = encode(Ask(1, 1000, {}, b"x"))
+ASK = encode(RequestFrame(1, 1000, {}, b"x"))
 
 
 @pytest.mark.parametrize(
@@ -380,7 +385,7 @@ ASK = encode(Ask(1, 1000, {}, b"x"))
     [
         (nameless, ASK, "no handshake"),
         (lambda: nameless(ssl.TLSVersion.TLSv1_2), ASK, "no handshake"),
-        (lambda: context(authority=make_authority(time.time())), ASK, "no handshake"),
+        (lambda: context(authority=generate_ca(time.time())), ASK, "no handshake"),
         (lambda: context(now=time.time() - 40 * 86400), ASK, "no handshake"),
         (lambda: context("n9"), ASK, "no member"),
         (lambda: context(alpn=""), ASK, "another protocol"),
@@ -388,8 +393,8 @@ ASK = encode(Ask(1, 1000, {}, b"x"))
         (context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
         (context, bytes(8), "not msgpack"),
         (context, ASK + ASK, "came twice"),
-        (context, encode(Reply(1, {}, b"")), "only answers"),
-        (context, encode(Welcome(1)), "only answers"),
+        (context, encode(ResponseFrame(1, {}, b"")), "only answers"),
+        (context, encode(WelcomeFrame(1)), "only answers"),
     ],
 )
 async def test_strangers_are_refused_and_logged(active: Active, tls, data: bytes, reason: str) -> None:
@@ -420,10 +425,10 @@ async def test_calls_without_a_word_are_bounded(active: Active, monkeypatch) -> 
 
 
 async def test_one_node_may_not_take_all_connections(active: Active) -> None:
-    senders = [ForwardSender(issue(AUTHORITY, "n2", time.time())) for _ in range(5)]
+    senders = [ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time())) for _ in range(5)]
     for made in senders[:4]:
         await made.forward("n1", active.address, {}, b"", 5)
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await senders[4].forward("n1", active.address, {}, b"", 5)
     for made in senders:
         await made.close()
@@ -434,7 +439,7 @@ async def test_who_does_not_read_answers_is_not_read_from(active: Active, monkey
     raw = context()
     reader, writer = await asyncio.open_connection(HOST, active.listener.port, ssl=raw, server_hostname="x", limit=1024)
     for number in range(1, 200):
-        writer.write(encode(Ask(number, 60_000, {}, bytes(1 << 18))))
+        writer.write(encode(RequestFrame(number, 60_000, {}, bytes(1 << 18))))
     await settle(lambda: any(not other.is_writable for other in active.receiver._links))
     seen = len(active.seen)
     assert seen < 199
@@ -446,9 +451,9 @@ async def test_who_does_not_read_answers_is_not_read_from(active: Active, monkey
 @pytest.mark.parametrize(
     "said",
     [
-        Welcome(2),
-        Reply(1, {}, b""),
-        Ask(1, 1, {}, b""),
+        WelcomeFrame(2),
+        ResponseFrame(1, {}, b""),
+        RequestFrame(1, 1, {}, b""),
     ],
 )
 async def test_a_server_that_talks_nonsense_is_refused(standby: ForwardSender, said) -> None:
@@ -456,8 +461,10 @@ async def test_a_server_that_talks_nonsense_is_refused(standby: ForwardSender, s
         writer.write(encode(said))
         await reader.read()
 
-    tls = make_context(issue(AUTHORITY, "n1", time.time()), is_server=True, protocols=tuple(PROTOCOLS))
+    tls = create_tls_context(
+        issue_node_certificate(AUTHORITY, "n1", time.time()), is_server=True, protocols=tuple(PROTOCOLS)
+    )
     async with LoopbackServer(answer, ssl=tls) as server:
-        with capture_logs(), pytest.raises(ForwardRefused):
+        with capture_logs(), pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
     assert standby.refusals.count == 1

@@ -9,30 +9,30 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.forwarding import frames
 from strongroom_cluster.forwarding.frames import (
-    Ask,
-    Cancel,
-    FrameInvalid,
-    Leave,
-    Lose,
-    Refuse,
-    Reply,
-    Welcome,
+    CancelFrame,
+    ForwardFrameInvalid,
+    OutcomeUnknownFrame,
+    RejectFrame,
+    RequestFrame,
+    ResponseFrame,
+    ShutdownFrame,
+    WelcomeFrame,
     decode,
     encode,
-    shorten,
+    truncate_reason,
 )
 
 NUMBERS = st.integers(0, (1 << 63) - 1)
 TEXTS = st.text(st.characters(codec="utf-8"), max_size=20)
 HEADERS = st.dictionaries(TEXTS, TEXTS, max_size=5)
 FRAMES = st.one_of(
-    st.builds(Ask, NUMBERS, NUMBERS, HEADERS, st.binary(max_size=200)),
-    st.builds(Reply, NUMBERS, HEADERS, st.binary(max_size=200)),
-    st.builds(Refuse, NUMBERS, TEXTS),
-    st.builds(Lose, NUMBERS, TEXTS),
-    st.builds(Cancel, NUMBERS),
-    st.builds(Leave, NUMBERS),
-    st.builds(Welcome, NUMBERS),
+    st.builds(RequestFrame, NUMBERS, NUMBERS, HEADERS, st.binary(max_size=200)),
+    st.builds(ResponseFrame, NUMBERS, HEADERS, st.binary(max_size=200)),
+    st.builds(RejectFrame, NUMBERS, TEXTS),
+    st.builds(OutcomeUnknownFrame, NUMBERS, TEXTS),
+    st.builds(CancelFrame, NUMBERS),
+    st.builds(ShutdownFrame, NUMBERS),
+    st.builds(WelcomeFrame, NUMBERS),
 )
 
 
@@ -48,7 +48,7 @@ def test_a_frame_comes_back_as_it_was(frame) -> None:
 @given(st.binary(max_size=60))
 @settings(max_examples=200)
 def test_garbage_is_a_frame_or_refused(data: bytes) -> None:
-    with contextlib.suppress(FrameInvalid):
+    with contextlib.suppress(ForwardFrameInvalid):
         decode(data)
 
 
@@ -56,7 +56,7 @@ def test_garbage_is_a_frame_or_refused(data: bytes) -> None:
 @settings(max_examples=100)
 def test_a_cut_frame_is_refused(frame, data) -> None:
     body = encode(frame)[4:]
-    with pytest.raises(FrameInvalid):
+    with pytest.raises(ForwardFrameInvalid):
         decode(body[: data.draw(st.integers(0, len(body) - 1))])
 
 
@@ -85,18 +85,18 @@ def test_a_cut_frame_is_refused(frame, data) -> None:
     ],
 )
 def test_wrong_shapes_are_refused(fields) -> None:
-    with pytest.raises(FrameInvalid):
+    with pytest.raises(ForwardFrameInvalid):
         decode(msgpack.packb(fields))
 
 
 def test_what_is_too_large_is_not_sent(monkeypatch) -> None:
     monkeypatch.setattr(frames, "PAYLOAD_BYTES_MAX", 100)
-    encode(Ask(1, 1, {}, bytes(100)))
+    encode(RequestFrame(1, 1, {}, bytes(100)))
     for ask in (
-        Ask(1, 1, {}, bytes(101)),
-        Ask(1, 1, {str(number): "" for number in range(33)}, b""),
-        Ask(1, 1, {"a": "é" * 513}, b""),
+        RequestFrame(1, 1, {}, bytes(101)),
+        RequestFrame(1, 1, {str(number): "" for number in range(33)}, b""),
+        RequestFrame(1, 1, {"a": "é" * 513}, b""),
     ):
-        with pytest.raises(FrameInvalid):
+        with pytest.raises(ForwardFrameInvalid):
             encode(ask)
-    assert decode(encode(Refuse(1, shorten("é" * 2000)))[4:]) == Refuse(1, "é" * 512)
+    assert decode(encode(RejectFrame(1, truncate_reason("é" * 2000)))[4:]) == RejectFrame(1, "é" * 512)

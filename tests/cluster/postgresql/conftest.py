@@ -10,7 +10,7 @@ import pytest
 from support.postgres import Postgres
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.postgresql.address import read_address
+from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.store import PostgresqlSettings, PostgresqlStore, open_postgresql_store
 
 
@@ -36,7 +36,7 @@ class DatabaseHarness:
         self.settings: dict[str, int] = {}
 
     async def start(self, name: str, *, enters: bool = True) -> PostgresqlStore:
-        address = read_address(self.url)
+        address = parse_connection_url(self.url)
         settings = PostgresqlSettings(name, "127.0.0.1", 0, "127.0.0.1:1", address, self.table, **self.settings)
         store = open_postgresql_store(self.folder / name, settings, on_failure=self.failures.append)
         self.stores[name] = store

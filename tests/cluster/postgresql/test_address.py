@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.postgresql.address import AddressInvalid, read_address
+from strongroom_cluster.postgresql.address import ConnectionURLInvalid, parse_connection_url
 
 
 def parse(text, **environ):
     """Return what the driver gets."""
-    address = read_address(text, environ)
+    address = parse_connection_url(text, environ)
     return dict(parse_qsl(address.url.partition("?")[2])), address.servers
 
 
@@ -47,7 +47,7 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
     assert parse("postgres://me@db:1", **environ) == ({"user": "me"}, (("db", 1),))
     expected = {"user": "env", "password": "100%", "dbname": "app"}
     assert parse("service=vault dbname=app", **environ) == (expected, (("three", 6432),))
-    with pytest.raises(AddressInvalid, match="lacks the service"):
+    with pytest.raises(ConnectionURLInvalid, match="lacks the service"):
         parse("service=other", **environ)
 
 
@@ -61,7 +61,7 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
     ],
 )
 def test_a_requirement_that_cannot_be_met_is_named(query, message):
-    with pytest.raises(AddressInvalid, match=message):
+    with pytest.raises(ConnectionURLInvalid, match=message):
         parse(f"postgres://db/app?{query}")
 
 
@@ -72,22 +72,22 @@ def test_a_requirement_that_cannot_be_met_is_named(query, message):
      f"postgres://u:secret@host:{'9' * 5000}/db"],
 )  # fmt: skip
 def test_a_wrong_one_is_refused_and_not_repeated(text):
-    with pytest.raises(AddressInvalid) as refused:
-        read_address(text)
+    with pytest.raises(ConnectionURLInvalid) as refused:
+        parse_connection_url(text)
     assert "secret" not in str(refused.value)
 
 
 @given(st.text(max_size=60))
 def test_any_text_is_read_or_refused(text):
     try:
-        assert read_address(text).servers
-        assert read_address("postgres://" + text).servers
-    except AddressInvalid:
+        assert parse_connection_url(text).servers
+        assert parse_connection_url("postgres://" + text).servers
+    except ConnectionURLInvalid:
         pass
 
 
 def test_no_password_is_shown():
-    assert "pass" not in repr(read_address("postgres://u:pass@host/db"))
+    assert "pass" not in repr(parse_connection_url("postgres://u:pass@host/db"))
 
 
 @pytest.mark.parametrize(
@@ -100,4 +100,4 @@ def test_no_password_is_shown():
     ],
 )
 def test_keyword_strings_of_earlier_releases_keep_their_database_and_password(text, query):
-    assert read_address(text, {}).url == f"postgresql://?{query}"
+    assert parse_connection_url(text, {}).url == f"postgresql://?{query}"

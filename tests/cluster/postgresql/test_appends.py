@@ -4,8 +4,8 @@ from types import SimpleNamespace
 import pytest
 from cluster.postgresql.conftest import DatabaseHarness, until, write
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
-from strongroom_cluster.postgresql.appends import Appends
+from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
+from strongroom_cluster.postgresql.appends import AppendQueue
 from strongroom_storage.errors import StoreFull
 
 
@@ -18,9 +18,9 @@ async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(har
 
     monkeypatch.setattr(leader.backend, "apply", full)
     under_way = leader.log.propose(write("k", b"v"))
-    with pytest.raises(ProposalUndecided):
+    with pytest.raises(ProposalTimedOut):
         await under_way
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await leader.log.propose(write("k", b"w"))
     monkeypatch.undo()
     assert len(await harness.sql("SELECT FROM {log}")) == 2
@@ -47,11 +47,11 @@ async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_s
         raise StoreFull("no space left")
 
     monkeypatch.setattr(full.backend, "apply", refuse)
-    with pytest.raises(ProposalUndecided):
+    with pytest.raises(ProposalTimedOut):
         await full.log.propose(write("k", b"v"))
     await until(lambda: other.log.is_active and full.log.is_stuck)
     index = await other.log.propose(write("l", b"w"))
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await full.log.read_index()
     monkeypatch.setattr(full.backend, "apply", apply)
     await until(lambda: full.applied_index >= index and not full.log.is_stuck)
@@ -60,7 +60,7 @@ async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_s
 
 
 async def test_a_lead_that_is_given_up_before_its_first_step_ends():
-    appends = Appends(SimpleNamespace(term=1), None, None, None, None)
+    appends = AppendQueue(SimpleNamespace(term=1), None, None, None, None)
     appends.begin()
     appends.stop()
     async with asyncio.timeout(60):

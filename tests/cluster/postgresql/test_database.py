@@ -19,11 +19,11 @@ from support.released import PROJECT, ReleaseMissing, unpack
 from support.server import free_port
 from support.standby import ask, standby_of
 
-from strongroom_cluster.formats import NEWEST
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.postgresql import database
-from strongroom_cluster.postgresql.address import read_address
-from strongroom_cluster.postgresql.session import DatabaseAway, connect
-from strongroom_storage.errors import StorageError, StoreDamaged
+from strongroom_cluster.postgresql.address import parse_connection_url
+from strongroom_cluster.postgresql.session import DatabaseUnreachable, connect
+from strongroom_storage.errors import StorageError, StoreCorrupt
 
 GRANTS = PROJECT / "deploy" / "postgresql" / "grants.sql"
 # Each matches its arguments better than the built-in one, or as well and earlier on the search path.
@@ -76,7 +76,7 @@ async def test_tables_are_created_in_the_first_schema_and_found_in_any(harness: 
 async def test_a_password_may_contain_an_at_sign(postgres):
     role = f"keeper_{uuid4().hex}"
     name = await create_database(postgres, f"CREATE ROLE {role} LOGIN SUPERUSER PASSWORD 'a@b'")
-    address = read_address(f"postgres://{role}:a@b@{postgres.address}/{name}")
+    address = parse_connection_url(f"postgres://{role}:a@b@{postgres.address}/{name}")
     session = await connect(address, address.servers[0], "test")
     assert (await session.ask("SELECT current_user::text"))[0][0] == role
     session.end()
@@ -145,7 +145,7 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca"))
 
     async def log_in(query: str, host: str = "localhost") -> str | None:
-        address = read_address(f"postgres://{ADMIN}:{ADMIN_PASSWORD}@{host}:{server.port}/app?{query}")
+        address = parse_connection_url(f"postgres://{ADMIN}:{ADMIN_PASSWORD}@{host}:{server.port}/app?{query}")
         session = await connect(address, address.servers[0], "test")
         ((subject,),) = await session.ask("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl")
         await session._connection.close()
@@ -163,13 +163,13 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
         assert await log_in("sslmode=verify-full") is None
         assert await log_in("sslmode=verify-ca", "127.0.0.1") is None
         assert await log_in(f"sslrootcert=system&sslcert={tmp_path}/client&sslkey={tmp_path}/key") == f"/CN={ADMIN}"
-        with pytest.raises(DatabaseAway, match="IP address mismatch"):
+        with pytest.raises(DatabaseUnreachable, match="IP address mismatch"):
             await log_in("sslrootcert=system", "127.0.0.1")
-        with pytest.raises(DatabaseAway, match="certificate verify failed"):
+        with pytest.raises(DatabaseUnreachable, match="certificate verify failed"):
             await log_in(f"sslmode=verify-full&sslrootcert={tmp_path}/other")
         (tmp_path / ".postgresql").mkdir()
         (tmp_path / ".postgresql" / "root.crt").write_text(other_ca.pem)
-        with pytest.raises(DatabaseAway, match="certificate verify failed"):
+        with pytest.raises(DatabaseUnreachable, match="certificate verify failed"):
             await log_in("sslmode=verify-full")
 
 
@@ -184,29 +184,29 @@ async def raise_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     """Retry until the server has noticed that the sessions of stopped nodes are closed."""
     leader = await harness.leader()
     async with asyncio.timeout(20):
-        while not leader.barrier.all_read(NEWEST + 1):
+        while not leader.barrier.all_read(LATEST_FORMAT + 1):
             await leader.log.raise_format(node_ids)
 
 
 async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
     harness = own_harness
     old = await harness.start("old", enters=False)
-    assert old.barrier.all_read(NEWEST)
-    assert old.log.members.format == NEWEST
-    monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
+    assert old.barrier.all_read(LATEST_FORMAT)
+    assert old.log.members.format == LATEST_FORMAT
+    monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
     await new.log.raise_format(["new"])
-    assert not new.barrier.all_read(NEWEST + 1), "an older node follows, though it was never unsealed"
+    assert not new.barrier.all_read(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
     await harness.stop("old")
     await new.log.raise_format(["new", "old"])
-    assert not new.barrier.all_read(NEWEST + 1), "a stopped node may return as the older version"
+    assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
     upgraded = await harness.start("old", enters=False)
     await raise_format(harness, ["new", "old"])
-    await until(lambda: upgraded.barrier.all_read(NEWEST + 1))
+    await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
     await harness.close()
     monkeypatch.undo()
-    with pytest.raises(StoreDamaged, match=f"the database has format {NEWEST + 1}"):
+    with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):
         await harness.start("old")
 
 
@@ -220,7 +220,7 @@ async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_form
     cluster = DatabaseCluster(tmp_path, harness.url, 1, table=harness.table, binary=command)
     try:
         cluster.start(cluster["n0"])
-        monkeypatch.setattr(database, "NEWEST", NEWEST + 1)
+        monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
         new = await harness.start("new")
         await (await harness.leader()).log.raise_format(["new"])
         assert new.log.members.format == 2

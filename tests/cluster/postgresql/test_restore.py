@@ -4,9 +4,9 @@ from contextlib import suppress
 import pytest
 from cluster.postgresql.conftest import DatabaseHarness, until, write
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.postgresql import appends, compaction
-from strongroom_cluster.postgresql.snapshots import States
+from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
 from strongroom_cluster.raft.restore.staging import BUILT, StageDraft
 
 
@@ -43,7 +43,7 @@ async def test_a_standby_restores_nothing(harness: DatabaseHarness):
     await harness.leader()
     standby = await harness.start("b", enters=False)
     draft = drafted(standby, [(b"restored", bytes(8) + b"\x01w")])
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await standby.restoration.restore(draft)
     assert (await harness.sql("SELECT FROM {states}")) == []
 
@@ -68,10 +68,10 @@ async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(harness:
 
 
 async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(harness: DatabaseHarness, monkeypatch):
-    monkeypatch.setattr(appends, "RENEW_SECONDS", 0.05)
+    monkeypatch.setattr(appends, "RENEW_INTERVAL_SECONDS", 0.05)
     await harness.start("a")
     leader = await harness.leader()
-    load = States.load
+    load = DatabaseSnapshots.load
 
     async def slowly(*arguments, **more):
         async with asyncio.timeout(20):
@@ -80,7 +80,7 @@ async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(harness: Dat
                 seen += [row for row in await harness.sql("SELECT renewed FROM {lead}") if row not in seen]
         return await load(*arguments, **more)
 
-    monkeypatch.setattr(States, "load", slowly)
+    monkeypatch.setattr(DatabaseSnapshots, "load", slowly)
     term = leader.log.lead
     await leader.restoration.restore(drafted(leader, [(b"restored", bytes(8) + b"\x01w")]))
     assert leader.log.lead == term
@@ -88,10 +88,10 @@ async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(harness: Dat
 
 async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(harness: DatabaseHarness, monkeypatch):
     """It follows from then on, and lacks the same state; both would be written into one folder."""
-    monkeypatch.setattr(appends, "RENEW_SECONDS", 0.05)
+    monkeypatch.setattr(appends, "RENEW_INTERVAL_SECONDS", 0.05)
     leader = await harness.start("a")
     await harness.leader()
-    fetch, under_way = States._fetch, []
+    fetch, under_way = DatabaseSnapshots._fetch, []
 
     async def slowly(states, session, state, folder):
         under_way.append(state)
@@ -102,7 +102,7 @@ async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(
                     await asyncio.sleep(0.005)
         return await fetch(states, session, state, folder)
 
-    monkeypatch.setattr(States, "_fetch", slowly)
+    monkeypatch.setattr(DatabaseSnapshots, "_fetch", slowly)
     records = [(b"restored%05d" % number, bytes(8) + b"\x01w" * 500) for number in range(5000)]
     index = await leader.restoration.restore(drafted(leader, records))
     await until(lambda: leader.applied_index >= index)

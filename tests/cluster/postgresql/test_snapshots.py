@@ -6,10 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_cluster.postgresql import compaction
-from strongroom_cluster.postgresql.compaction import is_due
-from strongroom_cluster.postgresql.snapshots import PART_BYTES, States, _parts
+from strongroom_cluster.postgresql.compaction import is_snapshot_due
+from strongroom_cluster.postgresql.snapshots import PART_BYTES, DatabaseSnapshots, _parts
 from strongroom_storage.entry import RESERVED
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 
 @given(st.lists(st.integers(0, 3 * PART_BYTES), max_size=4))
@@ -21,9 +21,9 @@ def test_parts_are_the_same_bytes(sizes):
 
 
 def test_a_state_is_due_when_the_log_is_half_of_it():
-    assert not is_due(99, 0, 100)
-    assert is_due(100, 200, 100)
-    assert not is_due(100, 202, 100)
+    assert not is_snapshot_due(99, 0, 100)
+    assert is_snapshot_due(100, 200, 100)
+    assert not is_snapshot_due(100, 202, 100)
 
 
 async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: DatabaseHarness, monkeypatch):
@@ -94,7 +94,7 @@ async def test_a_state_without_all_its_parts_is_refused(harness: DatabaseHarness
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
     await harness.sql("DELETE FROM {log}")
-    with pytest.raises(StoreDamaged, match=f"lacks parts of the state of entry {index}"):
+    with pytest.raises(StoreCorrupt, match=f"lacks parts of the state of entry {index}"):
         async with asyncio.timeout(60):
             await harness.start("b")
 
@@ -105,7 +105,7 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")
     leader = await harness.leader()
-    put, broken_off = States.put, []
+    put, broken_off = DatabaseSnapshots.put, []
 
     async def replaced(states, session, records, at, term):
         if not broken_off:
@@ -113,7 +113,7 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
             leader.backend._end_moments()  # as another state does that takes the store's place
         return await put(states, session, records, at, term)
 
-    monkeypatch.setattr(States, "put", replaced)
+    monkeypatch.setattr(DatabaseSnapshots, "put", replaced)
     async with asyncio.timeout(60):
         while not await harness.sql("SELECT FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))

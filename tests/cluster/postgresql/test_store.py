@@ -4,12 +4,12 @@ import pytest
 from cluster.postgresql.conftest import DatabaseHarness, until, write
 from support.postgres import Postgres
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
+from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.postgresql import database
-from strongroom_cluster.postgresql.address import read_address
-from strongroom_cluster.postgresql.session import DatabaseAway, Session, connect
+from strongroom_cluster.postgresql.address import parse_connection_url
+from strongroom_cluster.postgresql.session import DatabaseSession, DatabaseUnreachable, connect
 from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.errors import StorageError, StoreDamaged
+from strongroom_storage.errors import StorageError, StoreCorrupt
 
 
 async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: DatabaseHarness):
@@ -23,7 +23,7 @@ async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: 
             assert await other.log.read_index() >= index
             assert other.backend.get(b"k")[9:] == b"%d" % number
             assert other.log.leader == leader.settings.node_id
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await others[0].log.propose(write("k", b"x"))
 
 
@@ -37,7 +37,7 @@ async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: 
             key = f"{number}/{turn}"
             try:
                 acknowledged[key] = await (await harness.leader()).log.propose(write(key, b"v"))
-            except ProposalRefused:
+            except ProposalRejected:
                 refused.add(key)
 
     clients = asyncio.gather(*(client(number) for number in range(6)))
@@ -66,7 +66,7 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
         while not new.log.is_active:
             await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
     confirmed = old.log.confirm(since)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await old.log.propose(write("late", b"v"))
     assert await confirmed is None
     await new.log.read_index()
@@ -76,7 +76,7 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
 async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(harness: DatabaseHarness, monkeypatch):
     node = await harness.start("a")
     await harness.leader()
-    since, ask = node.log.lead, Session.ask
+    since, ask = node.log.lead, DatabaseSession.ask
     has_asked, is_over = asyncio.Event(), asyncio.Event()
 
     async def late(session, query, *arguments, **options):
@@ -85,12 +85,12 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
             await is_over.wait()
         return await ask(session, query, *arguments, **options)
 
-    monkeypatch.setattr(Session, "ask", late)
+    monkeypatch.setattr(DatabaseSession, "ask", late)
     first = node.log.confirm(since)
     await has_asked.wait()
     second = node.log.confirm(since)
     await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0")
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await node.log.propose(write("k", b"v"))
     is_over.set()
     assert [await first, await second] == [None, None]
@@ -99,7 +99,7 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
 async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness: DatabaseHarness, monkeypatch):
     leader = await harness.start("a")
     await harness.leader()
-    ask = Session.ask
+    ask = DatabaseSession.ask
 
     async def cut(session, query, *arguments, **options):
         rows = await ask(session, query, *arguments, **options)
@@ -110,11 +110,11 @@ async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness:
             await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
             await harness.sql("DELETE FROM {log}")
             session.end()
-            raise DatabaseAway("the connection was cut")
+            raise DatabaseUnreachable("the connection was cut")
         return rows
 
-    monkeypatch.setattr(Session, "ask", cut)
-    with pytest.raises(ProposalUndecided):
+    monkeypatch.setattr(DatabaseSession, "ask", cut)
+    with pytest.raises(ProposalTimedOut):
         await leader.log.propose(write("k", b"v"))
 
 
@@ -122,14 +122,14 @@ async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(harness
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b", enters=False)
-    ask = Session.ask
+    ask = DatabaseSession.ask
 
     async def busy(session, query, *arguments, **options):
         if "LEFT JOIN" in query:  # there is something new whenever the standby looks
             await leader.log.propose(write("k", b"v"))
         return await ask(session, query, *arguments, **options)
 
-    monkeypatch.setattr(Session, "ask", busy)
+    monkeypatch.setattr(DatabaseSession, "ask", busy)
     before = leader.applied_index
     async with asyncio.timeout(5):
         assert await standby.log.read_index() >= before
@@ -170,7 +170,7 @@ async def test_a_database_that_lost_entries_is_refused_with_words(harness: Datab
     await harness.stop("a")
     await harness.sql(f"DELETE FROM {{log}} WHERE index = {index}")
     with pytest.raises(
-        StoreDamaged, match=rf"applied entry {index}, and the database ends at {index - 1}.*empty {tmp_path}"
+        StoreCorrupt, match=rf"applied entry {index}, and the database ends at {index - 1}.*empty {tmp_path}"
     ):
         await harness.start("a")
 
@@ -183,7 +183,7 @@ async def test_a_database_that_is_away_is_named_without_its_password(harness: Da
 
 
 async def test_a_node_whose_id_another_one_has_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
-    monkeypatch.setattr(database, "TWIN_SECONDS", 0.2)
+    monkeypatch.setattr(database, "DUPLICATE_NODE_WAIT_SECONDS", 0.2)
     for name in "ab":
         await harness.start(name)
     leader = await harness.leader()
@@ -229,9 +229,9 @@ async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(harness: Database
 
 async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
     """So PostgreSQL says that no standby has a commit; a role or a database may be set to keep warnings to itself."""
-    address = read_address(f"{postgres.url}&client_min_messages=error")
+    address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
     session = await connect(address, address.servers[0], "test")
-    with pytest.raises(DatabaseAway, match="only here"):
+    with pytest.raises(DatabaseUnreachable, match="only here"):
         await session.ask("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
     await asyncio.sleep(0)  # the connection is let go
 
@@ -248,7 +248,7 @@ async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: D
         assert not delayed.done()
     finally:
         old.set_silent(is_silent=False)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await delayed
     await until(lambda: old.applied_index >= index)
     assert old.backend.get(b"delayed") is None

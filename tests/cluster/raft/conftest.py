@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 from support.simulated import real_world_after
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import certificates
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.timeouts import RaftTimings
 
 # All nodes share one thread here, and the machine with other tests: short timeouts would change leaders for no reason.
-TIMINGS = Timings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
+TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
 
 
 async def wait_until(condition: Callable[[], bool], seconds: float = 60) -> None:
@@ -32,7 +32,7 @@ class Cluster:
 
     def __init__(self, folder: Path, count: int = 3) -> None:
         self.folder = folder
-        self.authority = certificates.make_authority(time.time())
+        self.authority = certificates.generate_ca(time.time())
         self.addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(count)}
         self.first = Members(self.addresses)
         self.stores: dict[str, RaftStore] = {}
@@ -50,8 +50,8 @@ class Cluster:
         await store.enter(self.credentials(name))
         return store
 
-    def credentials(self, name: str) -> certificates.Credentials:
-        return certificates.issue(self.authority, name, time.time())
+    def credentials(self, name: str) -> certificates.NodeCredentials:
+        return certificates.issue_node_certificate(self.authority, name, time.time())
 
     async def kill(self, name: str) -> None:
         """As near to a kill as one process comes: nothing is handed over or marked clean."""
@@ -68,7 +68,7 @@ class Cluster:
         async with asyncio.timeout(60):
             while True:
                 leader = await self.leader()
-                with contextlib.suppress(ProposalRefused):
+                with contextlib.suppress(ProposalRejected):
                     await leader.log.change_members(change)
                     return
 

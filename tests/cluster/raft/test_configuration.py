@@ -9,12 +9,12 @@ from sim.world import World
 from structlog.testing import capture_logs
 
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.core import RaftCore
 
 from .test_store import fill, started
 
 
-def settled(nodes: int) -> tuple[World, Core, list[Core]]:
+def settled(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
     """A world, its leader and the others."""
     world = calm(nodes)
     cores = [node.core for node in world.nodes.values()]
@@ -42,7 +42,7 @@ def test_a_majority_of_the_other_voters_must_say_so(nodes: int, needed: int) -> 
     answers: list[int | None] = []
     node.read(answers.append)
     assert answers == [None]
-    node.receive(leader.name, wire.Append(leader.raft.term, 0, 1, 1, (), 1))
+    node.receive(leader.name, wire.AppendEntries(leader.raft.term, 0, 1, 1, (), 1))
     assert not node.configuration.is_excluded
 
 

@@ -4,10 +4,10 @@ import msgpack
 import pytest
 from sim.calm import calm, elected, leader
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.journal import LogDiverged
-from strongroom_cluster.raft.membership import ChangeRefused, Members, encode_members
+from strongroom_cluster.raft.membership import Members, MembershipChangeRejected, encode_members
 
 COMMAND = msgpack.packb(("r", 1))
 
@@ -22,7 +22,7 @@ def test_a_proposal_is_settled_when_it_is_applied_and_durable() -> None:
     assert fates == [index]
     assert all(node.machine.applied_index == index for node in world.nodes.values())
     follower = next(node.core for node in world.nodes.values() if node.core is not first)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         follower.propose(COMMAND, fates.append)
 
 
@@ -95,13 +95,13 @@ def test_one_change_of_members_at_a_time_and_never_the_leader() -> None:
     first = elected(world)
     done: list[int | None] = []
     names = sorted(first.configuration.members.voters)
-    with pytest.raises(ProposalRefused, match="hand over"):
+    with pytest.raises(ProposalRejected, match="hand over"):
         first.change_members(first.configuration.members.without(first.name), done.append)
-    with pytest.raises(ChangeRefused):
+    with pytest.raises(MembershipChangeRejected):
         first.change_members(Members({first.name: "h:1"}), done.append)
     other = next(name for name in names if name != first.name)
     index = first.change_members(first.configuration.members.without(other), done.append)
-    with pytest.raises(ProposalRefused, match="another change"):
+    with pytest.raises(ProposalRejected, match="another change"):
         first.change_members(first.configuration.members.with_learner("n9", "h:1"), done.append)
     world.run_for(0.5)
     assert done == [index]
@@ -168,7 +168,7 @@ def test_a_configuration_in_the_place_of_another_is_taken_up() -> None:
     )
     for members, newer in ((lost, term), (kept, term + 1)):
         entry = (bytes([messages.KIND_MEMBERS]) + encode_members(members), at + 1, newer)
-        core.receive(first.name, messages.Append(newer, at, at, core.journal.term_at(at), (entry,), 1))
+        core.receive(first.name, messages.AppendEntries(newer, at, at, core.journal.term_at(at), (entry,), 1))
         assert core.configuration.members == members
 
 
@@ -179,11 +179,11 @@ def test_a_transfer_takes_less_than_an_election() -> None:
     target = next(name for name in world.nodes if name != first.name)
     began = world.clock
     assert first.transfer(target) == target
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         first.propose(COMMAND, lambda _index: None)
     assert world.run_for(1, lambda: leader(world) is world.nodes[target].core)
     assert world.clock - began < 0.3
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         first.transfer()
 
 
@@ -215,7 +215,7 @@ def test_a_proposal_that_is_given_up_ends_the_term() -> None:
 def test_a_cluster_begins_once() -> None:
     world = calm()
     first = elected(world)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         first.bootstrap(Members({"x": "h:1"}))
 
 
@@ -225,6 +225,8 @@ def test_a_leader_never_overwrites_what_is_committed() -> None:
     world.run_for(0.3)
     node = next(node for node in world.nodes.values() if node.core is not first)
     index = node.core.raft.commit_index
-    conflict = messages.Append(99, index, index - 1, node.core.journal.term_at(index - 1), ((b"\x01", index, 99),), 1)
+    conflict = messages.AppendEntries(
+        99, index, index - 1, node.core.journal.term_at(index - 1), ((b"\x01", index, 99),), 1
+    )
     node.core.receive(first.name, conflict)
     assert isinstance(node.core.failure, LogDiverged)

@@ -9,7 +9,7 @@ from sim.calm import calm
 from sim.world import World
 from structlog.testing import capture_logs
 
-from strongroom_cluster.raft.events import EVENTS, Event, RaftEvents
+from strongroom_cluster.raft.events import EVENTS, RaftEvent, RaftEventLogger
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "log-events.md"
 
@@ -36,13 +36,13 @@ def test_every_event_is_in_the_manual_and_no_other() -> None:
     section = PAGE.read_text().split("## Raft")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `([a-z, -]+)` \| (.*?) \| (.*?) \|$", section, re.MULTILINE)
     assert [name for name, *_ in rows] == [event.value for event in EVENTS]
-    assert list(EVENTS) == list(Event)
+    assert list(EVENTS) == list(RaftEvent)
     for (_, meaning, level), told in zip(rows, EVENTS.values(), strict=True):
         assert (meaning, level) == (told.meaning, told.level)
 
 
 def test_words_are_fixed_and_lower_case() -> None:
-    assert all(event.value == event.value.lower() and event.value[-1] != "." for event in Event)
+    assert all(event.value == event.value.lower() and event.value[-1] != "." for event in RaftEvent)
 
 
 def test_a_leader_that_dies_is_a_story() -> None:
@@ -123,13 +123,13 @@ def test_no_flood_without_a_majority() -> None:
 
 def test_a_connection_that_comes_and_goes_is_no_flood() -> None:
     moment = [0.0]
-    events = RaftEvents("n0", lambda: moment[0])
+    events = RaftEventLogger("n0", lambda: moment[0])
     with capture_logs() as logs:
         for _ in range(600):
-            events.log(Event.CONNECTED, peer="n1")
-            events.log(Event.DISCONNECTED, peer="n1")
+            events.log(RaftEvent.CONNECTED, peer="n1")
+            events.log(RaftEvent.DISCONNECTED, peer="n1")
             moment[0] += 0.1
-        events.log(Event.CONNECTED, peer="n2")
+        events.log(RaftEvent.CONNECTED, peer="n2")
     assert len(logs) == 25
     assert logs[-1] == {"event": "peer connected", "node": "n0", "peer": "n2", "log_level": "info"}
     assert logs[2]["unsaid"] in {49, 50}

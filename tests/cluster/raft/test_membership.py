@@ -3,8 +3,8 @@
 import pytest
 
 from strongroom_cluster.raft.membership import (
-    ChangeRefused,
     Members,
+    MembershipChangeRejected,
     MembersInvalid,
     decode_members,
     encode_members,
@@ -41,7 +41,7 @@ def test_changes() -> None:
         lambda: THREE.without("x"),
         lambda: Members({"a": "h"}).without("a"),
     ):
-        with pytest.raises(ChangeRefused):
+        with pytest.raises(MembershipChangeRejected):
             refused()
 
 
@@ -49,9 +49,9 @@ def test_majorities_overlap() -> None:
     require_single_change(THREE, THREE.without("a"))
     require_single_change(THREE, THREE.with_voter("d"))
     require_single_change(THREE, Members(THREE.voters))
-    with pytest.raises(ChangeRefused):
+    with pytest.raises(MembershipChangeRejected):
         require_single_change(THREE, THREE.without("a").without("b"))
-    with pytest.raises(ChangeRefused):
+    with pytest.raises(MembershipChangeRejected):
         require_single_change(THREE, THREE.without("a").with_voter("d"))
-    with pytest.raises(ChangeRefused):
+    with pytest.raises(MembershipChangeRejected):
         require_single_change(Members({"a": "h"}), Members())

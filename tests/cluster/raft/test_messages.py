@@ -9,8 +9,8 @@ from strongroom_cluster.raft import messages as wire
 
 NUMBER = st.integers(0, (1 << 63) - 1)
 SAMPLES = [
-    wire.Append(3, 2, 4, 2, ((b"\x00a", 5, 2), (b"\x01", 6, 3)), 9),
-    wire.Ack(3, 7, True, 9),
+    wire.AppendEntries(3, 2, 4, 2, ((b"\x00a", 5, 2), (b"\x01", 6, 3)), 9),
+    wire.AppendResponse(3, 7, True, 9),
     wire.VoteRequest(4, 6, 3, False),
     wire.Vote(4),
     wire.PreVoteRequest(4, 6, 3),
@@ -86,7 +86,7 @@ def test_garbage_is_refused_or_a_message(body: bytes) -> None:
 
 @given(NUMBER, NUMBER, NUMBER, st.booleans())
 def test_numbers_of_any_size_arrive(term: int, index: int, round_number: int, is_success: bool) -> None:
-    message = wire.Ack(term, index, is_success, round_number)
+    message = wire.AppendResponse(term, index, is_success, round_number)
     assert wire.decode(wire.encode(message)) == message
 
 

@@ -2,30 +2,36 @@
 
 import asyncio
 
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.raft.notifications import Watchers
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.raft.notifications import LogNotifier
 
 
 def test_a_failed_node_stays_failed_and_each_state_is_reported_once() -> None:
-    watchers, seen = Watchers(), []
+    watchers, seen = LogNotifier(), []
     watchers.on_state.append(seen.append)
-    for state in (Leadership.STANDBY, Leadership.ACTIVE, Leadership.ACTIVE, Leadership.FAILED, Leadership.STANDBY):
+    for state in (
+        LeadershipState.STANDBY,
+        LeadershipState.ACTIVE,
+        LeadershipState.ACTIVE,
+        LeadershipState.FAILED,
+        LeadershipState.STANDBY,
+    ):
         watchers.change(state)
-    assert seen == [Leadership.ACTIVE, Leadership.FAILED]
+    assert seen == [LeadershipState.ACTIVE, LeadershipState.FAILED]
 
 
 def test_only_another_leader_is_reported_as_one() -> None:
-    watchers, leaders = Watchers(), []
+    watchers, leaders = LogNotifier(), []
     watchers.on_leader.append(leaders.append)
     watchers.note_leader("n1")
-    watchers.change(Leadership.ACTIVE)
+    watchers.change(LeadershipState.ACTIVE)
     watchers.note_leader("n1")
     watchers.note_leader(None)
     assert leaders == ["n1", None]
 
 
 async def test_who_waits_is_woken_by_what_it_waits_for() -> None:
-    watchers = Watchers()
+    watchers = LogNotifier()
     change = asyncio.ensure_future(watchers.next_change(60))
     applied = asyncio.ensure_future(watchers.next_applied(5, 60))
     await asyncio.sleep(0)
@@ -41,7 +47,7 @@ async def test_who_waits_is_woken_by_what_it_waits_for() -> None:
 
 
 def test_an_error_in_the_housekeeping_fails_the_node() -> None:
-    watchers, failures = Watchers(), []
+    watchers, failures = LogNotifier(), []
     watchers.on_applied.append(lambda index: 1 // (index - 7))
     watchers.note_applied(6, failures.append)
     watchers.note_applied(7, failures.append)

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.raft.restore import installation, intent
 from strongroom_cluster.raft.restore.installation import (
@@ -20,8 +20,8 @@ from strongroom_cluster.raft.restore.installation import (
     RaftFileJournal,
     finish_installation,
 )
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader, stream
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader, stream_snapshot
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreFull
@@ -29,8 +29,8 @@ from strongroom_storage.errors import StoreFull
 RECORDS = [(b"key%05d" % number, bytes([number % 251 + 1]) * (number % 300 + 1)) for number in range(3000)]
 
 
-def parse(data: bytes, step: int) -> tuple[Parser, list[tuple[bytes, bytes]]]:
-    parser = Parser()
+def parse(data: bytes, step: int) -> tuple[SnapshotParser, list[tuple[bytes, bytes]]]:
+    parser = SnapshotParser()
     records = []
     for at in range(0, len(data), step):
         records += parser.take(data[at : at + step])
@@ -40,14 +40,14 @@ def parse(data: bytes, step: int) -> tuple[Parser, list[tuple[bytes, bytes]]]:
 @pytest.mark.parametrize("step", [1, 7, 100_000, 10_000_000])
 def test_a_stream_is_read_in_pieces_of_any_size(step: int) -> None:
     records = RECORDS[:40] if step == 1 else RECORDS
-    parser, found = parse(b"".join(stream(iter(records), 7, 3)), step)
+    parser, found = parse(b"".join(stream_snapshot(iter(records), 7, 3)), step)
     assert found == records
     assert (parser.is_whole, parser.index, parser.term) == (True, 7, 3)
 
 
 @given(st.integers(0, 10_000), st.integers(1, 255))
 def test_a_flipped_bit_is_found(at: int, mask: int) -> None:
-    data = bytearray(b"".join(stream(iter(RECORDS[:60]), 7, 3)))
+    data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
     data[at % len(data)] ^= mask
     try:
         parser, _ = parse(bytes(data), 100)
@@ -57,7 +57,7 @@ def test_a_flipped_bit_is_found(at: int, mask: int) -> None:
 
 
 def test_the_head_is_under_the_hash() -> None:
-    data = bytearray(b"".join(stream(iter(RECORDS[:60]), 7, 3)))
+    data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
     data[19] ^= 1
     with pytest.raises(SnapshotInvalid, match="hash"):
         parse(bytes(data), 100)
@@ -70,7 +70,7 @@ def test_other_files_are_refused(data: bytes) -> None:
 
 
 def test_a_stream_that_is_cut_short_is_not_whole() -> None:
-    data = b"".join(stream(iter(RECORDS[:60]), 7, 3))
+    data = b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3))
     assert not any(parse(data[:end], 50)[0].is_whole for end in range(0, len(data), 37))
     with pytest.raises(SnapshotInvalid, match="follows"):
         parse(data + b"x", 1_000_000)
@@ -79,8 +79,8 @@ def test_a_stream_that_is_cut_short_is_not_whole() -> None:
 def test_a_reader_can_go_back() -> None:
     backend = InmemBackend()
     backend.apply(RECORDS)
-    reader = StreamReader(backend.moment(), 7, 3, 2000)
-    whole = b"".join(stream(iter(RECORDS), 7, 3))
+    reader = SnapshotStreamReader(backend.moment(), 7, 3, 2000)
+    whole = b"".join(stream_snapshot(iter(RECORDS), 7, 3))
     backend.apply([(b"key00000", b"changed")])
     at, is_last = 0, False
     while not is_last:
@@ -147,7 +147,7 @@ async def install(tmp_path: Path, steps: Steps | None = None, crash_at: int | No
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 50)
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     folder.prepare()
     backend = LMDBBackend(folder.live)
     machine = StateMachine(backend)
@@ -187,7 +187,7 @@ def lose_power(folder: Path) -> None:
 
 async def opened(tmp_path: Path) -> tuple[int, int]:
     """What a start makes of it: applied index and the journal's last one."""
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     finish_installation(folder)
     folder.prepare()
     backend = LMDBBackend(folder.live)
@@ -230,7 +230,7 @@ async def test_a_crash_at_any_step_of_an_installation_leaves_one_store_or_the_ot
             if is_power_cut:
                 lose_power(folder)
             for again in range(6):
-                crashed = Folder(folder)
+                crashed = StoreDirectory(folder)
                 steps.arm(again)
                 with contextlib.suppress(Crash):
                     finish_installation(crashed)
@@ -273,10 +273,10 @@ async def test_an_installation_without_space_changes_nothing(tmp_path: Path, mon
 
 
 def test_an_intent_without_its_checkpoint_refuses_to_start(tmp_path: Path) -> None:
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     for content in (b'{"index": 5}', b"x", b"[]"):
         (tmp_path / "installing").write_bytes(content)
-        with pytest.raises(JournalDamaged):
+        with pytest.raises(JournalCorrupt):
             finish_installation(folder)
     folder.unlock()
 
@@ -285,9 +285,9 @@ async def test_a_damaged_snapshot_is_not_installed(tmp_path: Path) -> None:
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 20)
-    data = bytearray(b"".join(stream(memory.moment().items(), 20, 2)))
+    data = bytearray(b"".join(stream_snapshot(memory.moment().items(), 20, 2)))
     data[100] ^= 1
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     folder.prepare()
     backend = LMDBBackend(folder.live)
     machine = StateMachine(backend)
@@ -311,7 +311,7 @@ async def test_a_snapshot_that_does_not_fit_is_given_up_at_once_and_leaves_nothi
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 20)
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     folder.prepare()
     backend = LMDBBackend(folder.live)
     machine = StateMachine(backend)

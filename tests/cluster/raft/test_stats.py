@@ -4,17 +4,17 @@ import asyncio
 
 import pytest
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.raft.stats import Stats, Traffic
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.raft.stats import PeerTraffic, RaftStats
 
 from .test_store import fill, started
 
 
 def test_a_new_one_has_counted_nothing() -> None:
-    stats = Stats()
+    stats = RaftStats()
     assert stats.proposed == stats.commit_seconds.count == 0
     assert stats.traffic == {}
-    assert Traffic() == Traffic(0, 0, 0, 0, 0)
+    assert PeerTraffic() == PeerTraffic(0, 0, 0, 0, 0)
 
 
 async def test_a_cluster_counts(cluster, until):
@@ -26,7 +26,7 @@ async def test_a_cluster_counts(cluster, until):
     others = [store for store in cluster.stores.values() if store is not leader]
     for store in others:
         await store.log.read_index()
-        with pytest.raises(ProposalRefused):
+        with pytest.raises(ProposalRejected):
             await store.log.propose(b"x")
     await until(lambda: all(store.applied_index == leader.applied_index for store in others))
     stats = leader.log.stats

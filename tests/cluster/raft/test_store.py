@@ -8,14 +8,14 @@ from dataclasses import replace
 import pytest
 from support.full_disk import FullDisk
 
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX
-from strongroom_cluster.port import Leadership
-from strongroom_cluster.raft.disk.commit_index import load_known, save_known
+from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.store import open_store
-from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StoreDamaged, StoreFull
+from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StoreCorrupt, StoreFull
 
 ROOT_KEY = bytes(range(32))
 
@@ -52,7 +52,7 @@ async def changed(cluster, change):
     """Change the members; the leader that did. On a busy machine another node may lead before that is decided."""
     while True:
         leader = await cluster.leader()
-        with contextlib.suppress(ProposalRefused, ProposalUnknown):
+        with contextlib.suppress(ProposalRejected, ProposalOutcomeUnknown):
             await leader.log.change_members(change)
             return leader
 
@@ -76,13 +76,13 @@ async def test_writes_are_applied_everywhere_and_survive_the_leader(cluster, unt
 async def test_a_standby_takes_no_writes_and_a_node_alone_answers_nothing(cluster, until):
     leader = await started(cluster, until)
     standby = next(store for store in cluster.stores.values() if store is not leader)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await standby.log.propose(b"x")
     names = list(cluster.stores)
     survivor = names[0]
     for name in names[1:]:
         await cluster.kill(name)
-    await until(lambda: cluster.stores[survivor].log.state is Leadership.STANDBY)
+    await until(lambda: cluster.stores[survivor].log.state is LeadershipState.STANDBY)
     reading = asyncio.ensure_future(cluster.stores[survivor].log.read_index())
     done, _ = await asyncio.wait([reading], timeout=0.3)
     assert not done
@@ -129,7 +129,7 @@ async def test_a_learner_catches_up_by_snapshot_and_votes(cluster, until, monkey
     assert not cluster.failures
 
 
-def alone(folder, timings=Timings()):
+def alone(folder, timings=RaftTimings()):
     return open_raft_store(folder / "n0", RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1", timings))
 
 
@@ -138,7 +138,7 @@ async def test_a_node_begins_alone_and_without_connections(tmp_path, until):
     with pytest.raises(NotActive):
         await store.barrier.keyring.initialize(ROOT_KEY)
     store.bootstrap()
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
@@ -163,9 +163,9 @@ async def test_without_space_nothing_is_written_and_all_is_read(tmp_path, until)
     assert store.log.is_full
     with pytest.raises(LogFull):
         await fill(store, 1)
-    with pytest.raises(ProposalFull):
+    with pytest.raises(ProposalDiskFull):
         await store.log.propose(b"x")
-    with pytest.raises(ProposalFull):
+    with pytest.raises(ProposalDiskFull):
         await store.log.change_members(lambda members: members.with_learner("n1", "h:1"))
     assert await store.log.read_index() == store.applied_index
     assert read(store, 2) is not None
@@ -184,7 +184,7 @@ async def test_a_store_does_not_open_without_space(tmp_path, monkeypatch):
     await alone(tmp_path).close()
 
 
-NO_TICKS = Timings(
+NO_TICKS = RaftTimings(
     election_seconds_min=9e3, election_seconds_max=1e4, heartbeat_seconds=1e3, quorum_seconds_max=9e3, tick_seconds=1e3,
     commit_seconds_max=1e4, read_seconds_max=1e4,
 )  # fmt: skip
@@ -219,7 +219,7 @@ async def test_requests_that_come_during_a_sync_go_before_what_is_applied(tmp_pa
 
 
 async def test_what_waits_when_the_disk_gets_full_is_refused_at_once(tmp_path, until, monkeypatch):
-    store = alone(tmp_path, Timings(commit_seconds_max=3600))  # so that nobody is answered because time has run out
+    store = alone(tmp_path, RaftTimings(commit_seconds_max=3600))  # so that nobody is answered because time has run out
     store.bootstrap()
     await store.enter(None)
     await until(lambda: store.log.is_active)
@@ -257,7 +257,7 @@ async def test_a_node_leaves_and_enters_again(cluster, until):
     assert not leader.peering.is_open
     assert not leader.group.is_active
     assert read(leader, 4) is not None  # it can still be read
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await leader.log.read_index()
     successor = await cluster.leader(others)
     await fill(successor, 5, start=5)
@@ -293,7 +293,7 @@ async def test_after_a_power_cut_a_sealed_node_knows_its_newest_keys(tmp_path, u
     await fill(store, 3)
     await store.barrier.keyring.rekey(ROOT_KEY[::-1], {"core/seal-config": b"new"})
     await fill(store, 3, start=3)
-    known = load_known(tmp_path / "n0")
+    known = load_commit_index(tmp_path / "n0")
     assert 0 < known < store.applied_index
     await store.close()
     shutil.rmtree(tmp_path / "n0" / "store")
@@ -309,15 +309,15 @@ async def test_after_a_power_cut_a_sealed_node_knows_its_newest_keys(tmp_path, u
 
 
 def test_what_is_known_is_nothing_when_it_cannot_be_read(tmp_path):
-    assert load_known(tmp_path) == 0
-    save_known(tmp_path, 77)
-    assert load_known(tmp_path) == 77
+    assert load_commit_index(tmp_path) == 0
+    save_commit_index(tmp_path, 77)
+    assert load_commit_index(tmp_path) == 77
     whole = (tmp_path / "committed").read_bytes()
     for at in range(len(whole)):
         (tmp_path / "committed").write_bytes(whole[:at] + bytes([whole[at] ^ 0x10]) + whole[at + 1 :])
-        assert load_known(tmp_path) == 0
+        assert load_commit_index(tmp_path) == 0
         (tmp_path / "committed").write_bytes(whole[:at])
-        assert load_known(tmp_path) == 0
+        assert load_commit_index(tmp_path) == 0
 
 
 async def test_a_store_of_one_node_alone_is_refused(tmp_path):
@@ -325,7 +325,7 @@ async def test_a_store_of_one_node_alone_is_refused(tmp_path):
     await store.start()
     await store.barrier.keyring.initialize(ROOT_KEY)
     await store.close()
-    with pytest.raises(StoreDamaged, match="without a cluster"):
+    with pytest.raises(StoreCorrupt, match="without a cluster"):
         alone(tmp_path)
 
 

@@ -10,40 +10,47 @@ import pytest
 from sim.world import World
 
 from strongroom_cluster.raft import syncobj
-from strongroom_cluster.raft.syncobj import FIELDS, GLOBALS, METHODS, LibraryUnfit, PickleRefused, require_names
+from strongroom_cluster.raft.syncobj import (
+    REQUIRED_FIELDS,
+    REQUIRED_GLOBALS,
+    REQUIRED_METHODS,
+    LibraryIncompatible,
+    PickleForbidden,
+    require_private_names,
+)
 
 
 class Names:
     """Has every name that is asked for, but one."""
 
     def __init__(self, missing: str) -> None:
-        for name in (*FIELDS, *GLOBALS):
+        for name in (*REQUIRED_FIELDS, *REQUIRED_GLOBALS):
             if name != missing:
                 setattr(self, name, None)
 
 
 def methods_without(missing: str) -> type:
-    return type("Base", (), {name: (lambda self: None) for name in METHODS if name != missing})
+    return type("Base", (), {name: (lambda self: None) for name in REQUIRED_METHODS if name != missing})
 
 
-@pytest.mark.parametrize("missing", METHODS)
+@pytest.mark.parametrize("missing", REQUIRED_METHODS)
 def test_a_missing_method_refuses_to_start(missing: str) -> None:
-    with pytest.raises(LibraryUnfit, match=missing):
-        require_names(methods_without(missing))
+    with pytest.raises(LibraryIncompatible, match=missing):
+        require_private_names(methods_without(missing))
 
 
-@pytest.mark.parametrize("missing", FIELDS)
+@pytest.mark.parametrize("missing", REQUIRED_FIELDS)
 def test_a_missing_field_refuses_to_start(missing: str) -> None:
-    with pytest.raises(LibraryUnfit, match=missing):
-        require_names(methods_without(""), Names(missing))
+    with pytest.raises(LibraryIncompatible, match=missing):
+        require_private_names(methods_without(""), Names(missing))
 
 
 def test_a_missing_global_or_another_version_refuses_to_start() -> None:
-    with pytest.raises(LibraryUnfit, match="monotonicTime"):
-        require_names(module=Names("monotonicTime"))
-    with pytest.raises(LibraryUnfit, match=r"0\.3\.18"):
-        require_names(version="0.3.18")
-    require_names()
+    with pytest.raises(LibraryIncompatible, match="monotonicTime"):
+        require_private_names(module=Names("monotonicTime"))
+    with pytest.raises(LibraryIncompatible, match=r"0\.3\.18"):
+        require_private_names(version="0.3.18")
+    require_private_names()
 
 
 def test_private_names_stand_in_one_file_and_each_is_checked() -> None:
@@ -53,7 +60,7 @@ def test_private_names_stand_in_one_file_and_each_is_checked() -> None:
     home = Path(syncobj.__file__)
     prefix = f"_{pysyncobj.SyncObj.__name__}__"
     used = set(re.findall(rf"\b{prefix}\w+", home.read_text()))
-    assert used == {name for name in (*METHODS, *FIELDS) if name.startswith(prefix)}
+    assert used == {name for name in (*REQUIRED_METHODS, *REQUIRED_FIELDS) if name.startswith(prefix)}
     files = [*home.parent.parent.rglob("*.py"), *Path(__file__).parents[2].rglob("*.py")]
     assert [path for path in files if prefix in path.read_text()] == [home]
 
@@ -65,7 +72,7 @@ def library_modules() -> list[types.ModuleType]:
                 importlib.import_module(f"pysyncobj.{module.name}")
             except ImportError:
                 continue
-    syncobj.disarm()
+    syncobj.patch_library()
     return [module for name, module in sys.modules.items() if name.split(".")[0] == "pysyncobj"]
 
 
@@ -74,11 +81,11 @@ def test_no_function_of_pickle_is_left_in_the_library() -> None:
         for name in ("loads", "load", "dumps", "dump"):
             function = getattr(module, name, None)
             if callable(function):
-                with pytest.raises(PickleRefused):
+                with pytest.raises(PickleForbidden):
                     function(b"")
         left = getattr(module, "pickle", None)
         if left is not None and not module.__name__.endswith(".pickle"):
-            with pytest.raises(PickleRefused):
+            with pytest.raises(PickleForbidden):
                 left.loads(b"")
 
 

@@ -2,16 +2,16 @@
 
 import pytest
 
-from strongroom_cluster.raft.timeouts import Timings
+from strongroom_cluster.raft.timeouts import RaftTimings
 
 
 def test_a_multiplier_scales_what_the_network_needs() -> None:
-    slow = Timings().scaled(5)
+    slow = RaftTimings().scaled(5)
     assert (slow.election_seconds_min, slow.heartbeat_seconds) == (1.5, 0.25)
-    assert Timings().scaled(0) == Timings().scaled(1) == Timings()
+    assert RaftTimings().scaled(0) == RaftTimings().scaled(1) == RaftTimings()
     for multiplier in (-1, 11):
         with pytest.raises(ValueError, match="performance_multiplier"):
-            Timings().scaled(multiplier)
+            RaftTimings().scaled(multiplier)
 
 
 @pytest.mark.parametrize(
@@ -29,4 +29,4 @@ def test_a_multiplier_scales_what_the_network_needs() -> None:
 )
 def test_sets_that_cannot_work(wrong: dict[str, float]) -> None:
     with pytest.raises(ValueError, match="must"):
-        Timings(**wrong)
+        RaftTimings(**wrong)

@@ -15,15 +15,15 @@ import pytest
 from structlog.testing import capture_logs
 
 from strongroom_cluster import listener
-from strongroom_cluster.formats import NEWEST, OLDEST, Shape
+from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
 from strongroom_cluster.listener import ClusterListener
 from strongroom_cluster.raft import certificates, transport
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.certificates import issue, make_authority, make_context
-from strongroom_cluster.raft.timeouts import Timings
-from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MtlsTransport
+from strongroom_cluster.raft.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MTLSTransport
 
-AUTHORITY = make_authority(time.time())
+AUTHORITY = generate_ca(time.time())
 
 
 class Ear:
@@ -54,12 +54,12 @@ class Ear:
         self.changed.set()
 
 
-class Party(MtlsTransport):
+class Party(MTLSTransport):
     """A transport with a listener of its own."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(name, Timings(connect_seconds_max=0.5))
-        self.credentials = issue(AUTHORITY, name, time.time())
+        super().__init__(name, RaftTimings(connect_seconds_max=0.5))
+        self.credentials = issue_node_certificate(AUTHORITY, name, time.time())
         self.listener = ClusterListener(
             "127.0.0.1",
             0,
@@ -129,8 +129,8 @@ def frame(body: bytes) -> bytes:
 def client(
     name: str = "n2", authority=AUTHORITY, now: float | None = None, protocols=tuple(PROTOCOLS)
 ) -> ssl.SSLContext:
-    credentials = issue(authority, name, now or time.time(), also_trusted=AUTHORITY.certificate)
-    return make_context(credentials, is_server=False, protocols=protocols)
+    credentials = issue_node_certificate(authority, name, now or time.time(), also_trusted=AUTHORITY.certificate)
+    return create_tls_context(credentials, is_server=False, protocols=protocols)
 
 
 async def refused(server: tuple[Party, Ear], context: ssl.SSLContext, data: bytes, reason: str) -> None:
@@ -151,7 +151,7 @@ VOTE = frame(wire.encode(wire.Vote(1 << 40)))
 
 async def test_an_address_where_no_member_answers_is_reported(monkeypatch) -> None:
     """As when a firewall closes the cluster port: the members are known, and nothing else is ever logged of them."""
-    monkeypatch.setattr(transport, "UNREACHED_SECONDS", 0.0)
+    monkeypatch.setattr(transport, "UNREACHABLE_AFTER_SECONDS", 0.0)
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
     ear, node = Ear(), make("n1", n2=address)
@@ -223,14 +223,14 @@ async def test_tls_1_2_is_refused(server) -> None:
 
 async def test_an_expired_certificate_is_refused(server) -> None:
     old = time.time() - dt.timedelta(days=40).total_seconds()
-    authority = make_authority(old)
+    authority = generate_ca(old)
     listening, _ = server
-    listening.listener.renew(issue(AUTHORITY, "n1", time.time(), also_trusted=authority.certificate))
+    listening.listener.renew(issue_node_certificate(AUTHORITY, "n1", time.time(), also_trusted=authority.certificate))
     await refused(server, client(authority=authority, now=old), frame(GREETING) + VOTE, "expired")
 
 
 async def test_another_authority_is_refused(server) -> None:
-    await refused(server, client(authority=make_authority(time.time())), frame(GREETING) + VOTE, "verify failed")
+    await refused(server, client(authority=generate_ca(time.time())), frame(GREETING) + VOTE, "verify failed")
 
 
 async def test_a_node_that_is_no_member_is_refused(server) -> None:
@@ -362,7 +362,7 @@ async def test_strangers_cannot_fill_the_log_or_the_table(server, monkeypatch) -
 
 
 async def test_one_address_cannot_keep_the_members_out(server, monkeypatch) -> None:
-    monkeypatch.setattr(listener, "HANDSHAKES_OF_ADDRESS_MAX", 3)
+    monkeypatch.setattr(listener, "HANDSHAKES_PER_ADDRESS_MAX", 3)
     listening, _ = server
     listening.listener._handshake_seconds_max = 30.0
     strangers = [
@@ -409,12 +409,12 @@ async def test_who_hears_no_leader_cannot_know_who_is_a_member(server) -> None:
 
 
 async def test_a_node_that_does_not_greet_or_calls_too_often(server, monkeypatch) -> None:
-    monkeypatch.setattr(transport, "GREETING_SECONDS_MAX", 0.2)
+    monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 0.2)
     listening, _ = server
     assert await call(listening, client(), b"") == frame(GREETING)
     assert listening.refusals.count == 1
-    monkeypatch.setattr(transport, "GREETING_SECONDS_MAX", 30.0)
-    monkeypatch.setattr(transport, "LINKS_OF_PEER_MAX", 2)
+    monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 30.0)
+    monkeypatch.setattr(transport, "LINKS_PER_PEER_MAX", 2)
     opened = [
         await asyncio.open_connection("127.0.0.1", listening.port, ssl=client(), server_hostname="x") for _ in range(2)
     ]
@@ -440,7 +440,7 @@ async def test_a_server_with_another_name_is_not_talked_to() -> None:
 
 
 async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypatch) -> None:
-    monkeypatch.setattr(transport, "FAREWELL_SECONDS", 0.5)
+    monkeypatch.setattr(transport, "TLS_SHUTDOWN_SECONDS", 0.5)
     ears = [Ear(), Ear()]
     dialed = make("n1", n2="127.0.0.1:1")
     dialed.begin(ears[0])
@@ -452,9 +452,9 @@ async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypa
     reader, writer = await asyncio.open_connection("127.0.0.1", dialed.port, ssl=client("n3"), server_hostname="x")
     writer.write(frame(GREETING))
     await until(ears[0], lambda: "n3" in dialed.connected_peers)
-    new = make_authority(time.time())
+    new = generate_ca(time.time())
     for party in (dialed, node):
-        renewed = issue(new, party.name, time.time())
+        renewed = issue_node_certificate(new, party.name, time.time())
         party.listener.renew(renewed)
         party.renew(renewed)
     async with asyncio.timeout(5):
@@ -468,22 +468,22 @@ async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypa
 
 def test_rotation_of_the_authority() -> None:
     now = time.time()
-    new = make_authority(now)
-    old_node = issue(AUTHORITY, "n1", now, also_trusted=new.certificate)
-    new_node = issue(new, "n2", now, also_trusted=AUTHORITY.certificate)
+    new = generate_ca(now)
+    old_node = issue_node_certificate(AUTHORITY, "n1", now, also_trusted=new.certificate)
+    new_node = issue_node_certificate(new, "n2", now, also_trusted=AUTHORITY.certificate)
     for credentials in (old_node, new_node):
         for is_server in (True, False):
-            stats = make_context(credentials, is_server=is_server).cert_store_stats()
+            stats = create_tls_context(credentials, is_server=is_server).cert_store_stats()
             assert stats["x509_ca"] == 2
-    assert not certificates.renewal_due(new_node, now)
-    assert certificates.renewal_due(new_node, now + 16 * 86400)
-    assert certificates.renewal_due(new_node, now - 2 * 86400)  # made while the clock was ahead: nobody takes it
+    assert not certificates.is_renewal_due(new_node, now)
+    assert certificates.is_renewal_due(new_node, now + 16 * 86400)
+    assert certificates.is_renewal_due(new_node, now - 2 * 86400)  # made while the clock was ahead: nobody takes it
     assert "PRIVATE" not in repr(new_node) + repr(new)
 
 
 async def test_each_side_knows_what_the_other_one_reads(server: tuple[Party, Ear]) -> None:
     listening, ear = server
-    for protocols, reads in ((tuple(PROTOCOLS), NEWEST), (("strongroom-raft/1",), OLDEST)):
+    for protocols, reads in ((tuple(PROTOCOLS), LATEST_FORMAT), (("strongroom-raft/1",), OLDEST_FORMAT)):
         context = client(protocols=protocols)
         _, writer = await asyncio.open_connection("127.0.0.1", listening.port, ssl=context, server_hostname="x")
         writer.write(frame(GREETING) + frame(msgpack.packb([77, "later"])) + VOTE)
@@ -509,7 +509,7 @@ async def test_a_node_of_the_first_release_is_sent_what_it_knows(server: tuple[P
     writer.close()
 
 
-class LaterVote(Shape, frozen=True, tag=77):
+class LaterVote(WireMessage, frozen=True, tag=77):
     """A message that the first release would refuse, and end the connection."""
 
     term: int

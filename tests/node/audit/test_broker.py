@@ -9,7 +9,7 @@ from support.node import running_node
 
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.sdk import errors
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 
 class Keeper:
@@ -20,7 +20,7 @@ class Keeper:
         self.fails_on = ""
 
     def record(self, records, *, is_urgent=False):
-        ticket = Ticket()
+        ticket = WriteFuture()
         entries = [json.loads(body) for _, body in records]
         if any(entry["type"] == self.fails_on for entry in entries) and not is_urgent:
             ticket.fail(RecordLost("told to"))

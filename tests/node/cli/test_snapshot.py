@@ -15,22 +15,22 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault
 
-from strongroom_cluster.archive.layout import Facts, SumsSeal
-from strongroom_cluster.archive.writer import Archive
+from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.raft.membership import Members
 from strongroom_node.cli.archive import CorruptArchive, read_archive
 from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
 from strongroom_storage.backends.inmem import InmemBackend
 
 SNAPSHOT = ("operator", "raft", "snapshot")
-FACTS = Facts("1.15.2+x", "2026-01-02T03:04:05Z", 1_767_323_045, "the-id", "the-name", {"type": "shamir"}, 3)
+FACTS = ArchiveOrigin("1.15.2+x", "2026-01-02T03:04:05Z", 1_767_323_045, "the-id", "the-name", {"type": "shamir"}, 3)
 
 
 def made() -> bytes:
     backend = InmemBackend()
     backend.apply([(b"logical/%04d" % number, bytes([number % 256]) * 90) for number in range(400)])
     members = Members({"n1": "a:1", "n0": "b:1"})
-    archive = Archive(backend.moment(), (77, 5), members, FACTS, SumsSeal(bytes(32)))
+    archive = ArchiveWriter(backend.moment(), (77, 5), members, FACTS, SumsSealer(bytes(32)))
     return b"".join(archive.pieces())
 
 

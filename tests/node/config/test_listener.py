@@ -1,13 +1,13 @@
 import pytest
 
 from strongroom_node.config.listener import REQUEST_BYTES_MAX, decode_listener
-from strongroom_node.config.report import Report
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import HCLError, blocks, parse
 
 
 def listener(body, kind="tcp"):
     (block,) = blocks(parse(f'listener "{kind}" {{ {body} }}'), "listener")
-    return decode_listener(block, Report("f"))
+    return decode_listener(block, NoticeCollector("f"))
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ GOOD = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
 
 @pytest.mark.parametrize("old", ["TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", "TLS_RSA_WITH_AES_128_CBC_SHA"])
 def test_cipher_suites_of_yesterday_are_left_out_and_told(old):
-    report = Report("f")
+    report = NoticeCollector("f")
     (block,) = blocks(
         parse(f'listener "tcp" {{\n tls_disable = 1\n tls_cipher_suites = "{GOOD},{old}"\n}}'), "listener"
     )
@@ -74,4 +74,4 @@ def test_addresses():
     assert (made.host, made.port, made.cluster_address) == ("::1", 9000, "[::1]:9001")
     assert listener("", "unix").address == "/run/vault.sock"
     (block,) = blocks(parse('listener { type = "TCP" tls_disable = true }'), "listener")
-    assert decode_listener(block, Report("f")).type == "tcp"
+    assert decode_listener(block, NoticeCollector("f")).type == "tcp"

@@ -6,17 +6,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongroom_node.config.environment import apply_environment
-from strongroom_node.config.load import load, merge
+from strongroom_node.config.load import load_config, merge_sources
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.config.schema import SCALARS, ServerConfig, development_config
-from strongroom_node.config.sources import Source, parse_source
+from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
+from strongroom_node.config.sources import ConfigSource, parse_source
 
 BASE = 'storage "raft" { path = "/data" node_id = "one" }\nlistener "tcp" { tls_disable = true }\ncluster_addr = "https://a:8201"\n'
 
 
 def merged(*texts, environ=None, base=None, **options):
-    sources = [Source(f"f{n}.hcl", parse_source(f"f{n}.hcl", text)) for n, text in enumerate(texts)]
-    return merge(sources, environ or {}, base, **options)
+    sources = [ConfigSource(f"f{n}.hcl", parse_source(f"f{n}.hcl", text)) for n, text in enumerate(texts)]
+    return merge_sources(sources, environ or {}, base, **options)
 
 
 def config_of(*texts, **options):
@@ -141,7 +141,7 @@ def test_storage_and_backend_in_one_file_clash():
 
 
 def test_over_the_development_configuration():
-    base = development_config("127.0.0.1:0")
+    base = build_dev_config("127.0.0.1:0")
     assert config_of(base=base).storage.type == "inmem"
     config = config_of('ui = false listener "tcp" { address = "127.0.0.1:9" tls_disable = true }', base=base)
     assert [listener.port for listener in config.listeners] == [0, 9]
@@ -228,10 +228,10 @@ def test_files_folders_and_local_config(tmp_path):
     single = tmp_path / "last.hcl"
     single.write_text('log_format = "json"')
     environ = {"VAULT_LOCAL_CONFIG": BASE + 'cluster_name = "local" pid_file = "/p"'}
-    config = load([folder, single], environ).config
+    config = load_config([folder, single], environ).config
     assert (config.cluster_name, config.ui, config.log_level, config.log_format) == ("b", True, "warn", "json")
     assert (config.pid_file, config.storage.path) == ("/p", "/data")
-    assert load([], {**environ, "VAULT_CONFIG_PATH": str(single)}).config.log_format == "json"
+    assert load_config([], {**environ, "VAULT_CONFIG_PATH": str(single)}).config.log_format == "json"
 
 
 @pytest.mark.parametrize(
@@ -248,22 +248,22 @@ def test_files_as_editors_save_them_say_the_same(tmp_path, change):
     text = '# Grüße\ncluster_name = "Grüße"\n' + BASE
     file = tmp_path / "server.hcl"
     file.write_bytes(change(text))
-    assert load([file], {}).config == config_of(text)
+    assert load_config([file], {}).config == config_of(text)
 
 
 def test_unreadable_files_are_named(tmp_path):
     missing = tmp_path / "none.hcl"
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: No such file"):
-        load([missing], {})
+        load_config([missing], {})
     missing.write_bytes(b"\xff\xfe")
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: not UTF-8"):
-        load([missing], {})
+        load_config([missing], {})
     missing.write_bytes('ui = true\ncluster_name = "Gr\xfc\xdfe"'.encode("cp1252"))
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: not UTF-8, see line 2; save it as UTF-8"):
-        load([missing], {})
+        load_config([missing], {})
     missing.write_text("ui = \n\n  yes")
     with pytest.raises(ConfigInvalid, match=r"none\.hcl:3:3: Unknown token: 3:3 IDENT yes"):
-        load([missing], {})
+        load_config([missing], {})
 
 
 # --- what stops the start -------------------------------------------------------------------------
@@ -352,7 +352,7 @@ def test_an_error_comes_with_what_was_not_understood(text, told):
 def test_a_folder_without_configuration_is_named(tmp_path):
     (tmp_path / "server.conf").write_text(BASE)
     with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as caught:
-        load([tmp_path], {})
+        load_config([tmp_path], {})
     assert caught.value.details == (
         f"read: {tmp_path}, a folder of which .hcl and .json files are read (nothing is in it)",
     )

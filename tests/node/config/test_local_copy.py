@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_node.config import local_copy
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.local_copy import claim_folder, with_copy_folder
+from strongroom_node.config.local_copy import claim_legacy_directory, with_default_copy_path
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -26,7 +26,7 @@ def configure(port=8200, url="postgres://u:pw@db/vault", **settings):
 
 
 def choose(config, **environ):
-    return Path(with_copy_folder(config, environ).storage.path)
+    return Path(with_default_copy_path(config, environ).storage.path)
 
 
 def test_the_default_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
@@ -44,12 +44,12 @@ def test_a_path_or_a_state_directory_wins():
 def test_the_folder_of_an_earlier_release_stays_with_one_node(tmp_path):
     legacy = tmp_path / f"strongroom-{os.getuid()}"
     first, second = configure(), configure(8300)
-    running = Folder(legacy / "postgresql")
+    running = StoreDirectory(legacy / "postgresql")
     assert choose(second) != legacy
     running.unlock()
     assert choose(first) == legacy
-    claim_folder(legacy, first)
+    claim_legacy_directory(legacy, first)
     assert choose(second) != legacy
-    running = Folder(legacy / "postgresql")
+    running = StoreDirectory(legacy / "postgresql")
     assert choose(first) == legacy, "a reload finds the same folder"
     running.unlock()

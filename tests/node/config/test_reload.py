@@ -1,7 +1,7 @@
 from dataclasses import fields, replace
 
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.reload import RELOADED, RELOADED_OF_LISTENER, plan_reload
+from strongroom_node.config.reload import RELOADABLE_LISTENER_SETTINGS, RELOADABLE_SETTINGS, plan_reload
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -11,8 +11,8 @@ OLD = ServerConfig(storage=StorageConfig("inmem"), listeners=(TLS, PLAIN))
 
 
 def test_the_lists_name_real_settings():
-    assert {declared.name for declared in fields(ServerConfig)} >= RELOADED
-    assert {declared.name for declared in fields(ListenerConfig)} >= RELOADED_OF_LISTENER
+    assert {declared.name for declared in fields(ServerConfig)} >= RELOADABLE_SETTINGS
+    assert {declared.name for declared in fields(ListenerConfig)} >= RELOADABLE_LISTENER_SETTINGS
 
 
 def test_nothing_changed_still_reads_certificates_again():

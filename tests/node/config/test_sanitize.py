@@ -1,9 +1,9 @@
 import json
 
-from strongroom_node.config.load import merge
-from strongroom_node.config.sanitize import sanitized
-from strongroom_node.config.schema import development_config
-from strongroom_node.config.sources import Source, parse_source
+from strongroom_node.config.load import merge_sources
+from strongroom_node.config.sanitize import sanitize_config
+from strongroom_node.config.schema import build_dev_config
+from strongroom_node.config.sources import ConfigSource, parse_source
 
 TEXT = """
 storage "raft" { path = "/d" retry_join { leader_client_key = "hunter2" } }
@@ -18,7 +18,7 @@ ui = true
 
 
 def test_secrets_are_left_out():
-    made = sanitized(merge([Source("f", parse_source("f", TEXT))], {}).config)
+    made = sanitize_config(merge_sources([ConfigSource("f", parse_source("f", TEXT))], {}).config)
     text = json.dumps(made)
     assert "hunter2" not in text
     assert made["seals"] == [{"type": "static", "disabled": False}]
@@ -31,7 +31,7 @@ def test_secrets_are_left_out():
 
 
 def test_the_development_configuration():
-    made = sanitized(development_config())
+    made = sanitize_config(build_dev_config())
     assert made["storage"]["type"] == "inmem"
     assert made["seals"] == [{"type": "shamir", "disabled": False}]
     json.dumps(made)

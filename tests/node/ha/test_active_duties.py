@@ -5,14 +5,14 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from strongroom_cluster.port import Leadership
+from strongroom_cluster.port import LeadershipState
 from strongroom_node.ha import active_duties as module
-from strongroom_node.ha.active_duties import Activity
+from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_storage.errors import BarrierSealed, NotActive
 
 
 class Log:
-    def __init__(self, state: Leadership) -> None:
+    def __init__(self, state: LeadershipState) -> None:
         self.state = state
         self.listeners = []
 
@@ -20,20 +20,20 @@ class Log:
         self.listeners.append(listener)
         listener(self.state)
 
-    def become(self, state: Leadership) -> None:
+    def become(self, state: LeadershipState) -> None:
         self.state = state
         for listener in self.listeners:
             listener(state)
 
 
 class DutiesHarness:
-    def __init__(self, state: Leadership = Leadership.STANDBY) -> None:
+    def __init__(self, state: LeadershipState = LeadershipState.STANDBY) -> None:
         self.log = Log(state)
         self.events = []
         self.failures = []
         self.gate = asyncio.Event()
         self.gate.set()
-        self.activity = Activity(self.log, self._begin, self._end)
+        self.activity = ActiveDuties(self.log, self._begin, self._end)
 
     async def _begin(self) -> None:
         self.events.append("begin")
@@ -51,7 +51,7 @@ class DutiesHarness:
 
 
 async def test_duties_have_begun_when_an_active_node_was_started() -> None:
-    harness = DutiesHarness(Leadership.ACTIVE)
+    harness = DutiesHarness(LeadershipState.ACTIVE)
     await harness.activity.start()
     assert harness.events == ["begin"]
     assert harness.activity.is_on_duty
@@ -61,7 +61,7 @@ async def test_duties_have_begun_when_an_active_node_was_started() -> None:
 
 
 async def test_a_start_tells_what_failed() -> None:
-    harness = DutiesHarness(Leadership.ACTIVE)
+    harness = DutiesHarness(LeadershipState.ACTIVE)
     harness.failures = [ValueError("broken")]
     with pytest.raises(ValueError, match="broken"):
         await harness.activity.start()
@@ -73,16 +73,16 @@ async def test_duties_follow_leadership() -> None:
     harness = DutiesHarness()
     await harness.activity.start()
     assert not harness.events
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin")
-    harness.log.become(Leadership.STANDBY)
+    harness.log.become(LeadershipState.STANDBY)
     await harness.until("begin", "end")
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end", "begin")
-    harness.log.become(Leadership.FAILED)
+    harness.log.become(LeadershipState.FAILED)
     await harness.until("begin", "end", "begin", "end")
     await harness.activity.stop()
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await asyncio.sleep(0)
     assert harness.events[-1] == "end"
 
@@ -92,7 +92,7 @@ async def test_a_lost_leader_waits_for_what_the_log_says(monkeypatch) -> None:
     harness = DutiesHarness()
     harness.failures = [NotActive("lost")]
     await harness.activity.start()
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end", "begin")  # still said to be active: tried again
     assert harness.activity.is_on_duty
     await harness.activity.stop()
@@ -105,7 +105,7 @@ async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
     harness.failures = [BarrierSealed("the barrier is sealed")]
     with capture_logs() as logs:
         await harness.activity.start()
-        harness.log.become(Leadership.ACTIVE)
+        harness.log.become(LeadershipState.ACTIVE)
         await harness.until("begin", "end", "begin")
         await harness.activity.stop()
     assert "error" not in {each["log_level"] for each in logs}
@@ -115,14 +115,14 @@ async def test_stopping_in_the_middle_ends_what_was_begun() -> None:
     harness = DutiesHarness()
     harness.gate.clear()
     await harness.activity.start()
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin")
     await harness.activity.stop()
     assert harness.events == ["begin", "end"]
 
 
 async def test_it_can_be_started_again() -> None:
-    harness = DutiesHarness(Leadership.ACTIVE)
+    harness = DutiesHarness(LeadershipState.ACTIVE)
     for _ in range(3):
         await harness.activity.start()
         await harness.activity.stop()
@@ -134,7 +134,7 @@ async def test_it_ends_even_if_something_changes_at_that_very_moment(turns: int)
     harness = DutiesHarness()
     await harness.activity.start()
     harness.failures = [NotActive("not any more")]
-    harness.log.become(Leadership.ACTIVE)
+    harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end")
     harness.activity._changed.set()
     for _ in range(turns):

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_node.ha.address_change import shared_addresses
-from strongroom_node.ha.cluster import Cluster, ClusterFacts
-from strongroom_node.ha.roster import own_record
+from strongroom_node.ha.address_change import find_address_conflicts
+from strongroom_node.ha.cluster import ClusterNodeInfo, RaftCluster
+from strongroom_node.ha.roster import build_own_record
 
 ROOT_KEY = bytes(range(32))
 NOWHERE: Any = None
@@ -17,8 +17,8 @@ NOWHERE: Any = None
 async def cluster(tmp_path):
     """A cluster of one node that has a record of another."""
     store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
-    facts = ClusterFacts("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
-    cluster = Cluster(
+    facts = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
+    cluster = RaftCluster(
         store,
         facts,
         seal_facts=NOWHERE,
@@ -44,7 +44,7 @@ async def cluster(tmp_path):
 
 async def test_the_members_follow_also_if_they_could_not_change_the_first_time(cluster) -> None:
     """Its record was written then, by this node or the last active one, so that the address is no news any more."""
-    told = own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
+    told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
     await cluster.roster.note("n1", told)
     await cluster.note("n1", told)
     assert cluster.log.members.learners == {"n1": "127.0.0.1:5"}
@@ -52,7 +52,7 @@ async def test_the_members_follow_also_if_they_could_not_change_the_first_time(c
 
 async def test_nobody_moves_to_where_another_member_is(cluster) -> None:
     """Two machines with one configuration: the others would take one for the other."""
-    told = own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
+    told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
     await cluster.note("n1", told)
     assert cluster.log.members.addresses == {"n0": "127.0.0.1:1", "n1": "127.0.0.1:3"}
     assert cluster.roster.find("n1").cluster_address == ""
@@ -60,12 +60,15 @@ async def test_nobody_moves_to_where_another_member_is(cluster) -> None:
 
 async def test_a_member_may_move_to_where_another_one_was(cluster) -> None:
     await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
-    await cluster.note("n1", own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
+    await cluster.note("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:6", "n2": "127.0.0.1:6"}
 
 
 def test_shared_addresses_are_named() -> None:
-    own = own_record("https://a", "https://b", "1")
-    others = {"n1": own_record("https://a", "https://c", "1"), "n2": own_record("https://d", "https://b", "1")}
-    assert shared_addresses(own, others) == [("api_addr", "https://a", "n1"), ("cluster_addr", "https://b", "n2")]
-    assert shared_addresses(own_record("", "", "1"), {"n1": own_record("", "", "1")}) == []
+    own = build_own_record("https://a", "https://b", "1")
+    others = {
+        "n1": build_own_record("https://a", "https://c", "1"),
+        "n2": build_own_record("https://d", "https://b", "1"),
+    }
+    assert find_address_conflicts(own, others) == [("api_addr", "https://a", "n1"), ("cluster_addr", "https://b", "n2")]
+    assert find_address_conflicts(build_own_record("", "", "1"), {"n1": build_own_record("", "", "1")}) == []

@@ -8,17 +8,17 @@ from hypothesis import strategies as st
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.raft.certificates import make_context
+from strongroom_cluster.raft.certificates import create_tls_context
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.cluster_ca import (
-    ROTATION_SECONDS,
-    SETTLING_SECONDS,
-    AuthorityStore,
-    StoredAuthority,
-    followed,
+    ROTATION_INTERVAL_SECONDS,
+    TRUST_DELAY_SECONDS,
+    ClusterCAStore,
+    StoredCA,
+    advance_rotation,
+    append_ca,
+    find_signing_ca,
     is_rotation_due,
-    reviewed,
-    signer,
 )
 from strongroom_node.ha.roster import NodeRecord
 
@@ -28,7 +28,7 @@ NODE = NodeRecord()
 
 async def test_the_first_authority_is_made_once(store) -> None:
     clock = [1_700_000_000.0]
-    authorities = AuthorityStore(store.barrier, lambda: clock[0])
+    authorities = ClusterCAStore(store.barrier, lambda: clock[0])
     assert authorities.credentials("n1") is None
     assert authorities.index == 0
     await authorities.maintain([NODE])
@@ -41,15 +41,15 @@ async def test_the_first_authority_is_made_once(store) -> None:
         x509.SubjectAlternativeName
     )
     assert names.value.get_values_for_type(x509.DNSName) == ["n1"]
-    make_context(made, is_server=True)
+    create_tls_context(made, is_server=True)
 
 
 async def test_another_one_follows_as_fast_as_the_members_do(store) -> None:
     clock = [1_700_000_000.0]
-    authorities = AuthorityStore(store.barrier, lambda: clock[0])
+    authorities = ClusterCAStore(store.barrier, lambda: clock[0])
     await authorities.maintain([NODE])
     first, before = authorities.credentials("n1"), authorities.told(NODE)
-    clock[0] += ROTATION_SECONDS
+    clock[0] += ROTATION_INTERVAL_SECONDS
     await authorities.maintain([before, before])
     during = authorities.credentials("n1")
     assert during.trusted.count(b"BEGIN CERTIFICATE") == 2
@@ -69,7 +69,7 @@ async def test_another_one_follows_as_fast_as_the_members_do(store) -> None:
 
 
 async def test_a_rekey_brings_another_one_whatever_the_age(store) -> None:
-    authorities = AuthorityStore(store.barrier, lambda: 1_700_000_000.0)
+    authorities = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await authorities.maintain([NODE])
     stolen = authorities.all[0]
     await store.barrier.keyring.rekey(b"k" * 32, None, authorities.renewed())
@@ -90,7 +90,7 @@ async def test_after_a_power_cut_a_node_has_the_authorities_that_the_others_trus
         await store.log.next_change(1.0)
     await store.barrier.keyring.initialize(root_key)
     store.barrier.unseal(root_key)
-    authorities = AuthorityStore(store.barrier, lambda: 1_700_000_000.0)
+    authorities = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await authorities.maintain([NODE])
     await authorities.replace()
     while len(authorities.all) > 1 or not authorities.all[0].signs:
@@ -101,22 +101,22 @@ async def test_after_a_power_cut_a_node_has_the_authorities_that_the_others_trus
     (tmp_path / "state").write_text('{"boot": "another", "is_clean": false, "format": 1}')
     again = open_raft_store(tmp_path, settings)
     again.barrier.unseal(root_key)
-    assert AuthorityStore(again.barrier, lambda: 1_700_000_000.0).all == newest
+    assert ClusterCAStore(again.barrier, lambda: 1_700_000_000.0).all == newest
     await again.close()
 
 
 def test_records_of_the_first_release_are_read() -> None:
     stored = msgpack.encode([{"certificate": b"c", "key": b"k", "made": 1.0}])
-    assert msgpack.decode(stored, type=tuple[StoredAuthority, ...])[0].signs is False
+    assert msgpack.decode(stored, type=tuple[StoredCA, ...])[0].signs is False
 
 
 def test_members_that_tell_nothing_have_a_day() -> None:
     """Those of the first release: they trust a new authority soon, and never say so."""
-    old, new = StoredAuthority(b"a", b"", 0.0, signs=True), StoredAuthority(b"b", b"", 0.0)
-    assert reviewed((old, new), [NODE], SETTLING_SECONDS - 1) == (old, new)
-    signing = reviewed((old, new), [NODE], SETTLING_SECONDS)
-    assert signer(signing).name == new.name
-    assert reviewed(signing, [NODE], 10 * ROTATION_SECONDS) == signing  # what they show is not known
+    old, new = StoredCA(b"a", b"", 0.0, signs=True), StoredCA(b"b", b"", 0.0)
+    assert advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS - 1) == (old, new)
+    signing = advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS)
+    assert find_signing_ca(signing).name == new.name
+    assert advance_rotation(signing, [NODE], 10 * ROTATION_INTERVAL_SECONDS) == signing  # what they show is not known
 
 
 STEPS = st.lists(st.sampled_from(["rekey", "review", "down", "up", "look", "day"]), max_size=30)
@@ -127,16 +127,16 @@ STEPS = st.lists(st.sampled_from(["rekey", "review", "down", "up", "look", "day"
 def test_no_member_is_ever_cut_off_by_a_change_of_authority(steps: list[str]) -> None:
     """Each shows what the others trust: also one that was down, with what it had then."""
     now = 0.0
-    known = followed((), StoredAuthority(b"0", b"", now), now)
+    known = append_ca((), StoredCA(b"0", b"", now), now)
     seen = {"a": known, "b": known}
     is_down = False
     for number, step in enumerate([*steps, "up", *["look", "review"] * 3], 1):
         match step:
             case "rekey":
-                known = followed(known, StoredAuthority(str(number).encode(), b"", now), now)
+                known = append_ca(known, StoredCA(str(number).encode(), b"", now), now)
             case "review":
-                told = [NodeRecord(trusts=each[-1].name, shows=signer(each).name) for each in seen.values()]
-                known = reviewed(known, told, now)
+                told = [NodeRecord(trusts=each[-1].name, shows=find_signing_ca(each).name) for each in seen.values()]
+                known = advance_rotation(known, told, now)
             case "down" | "up":
                 is_down = step == "down"
             case "day":
@@ -144,17 +144,17 @@ def test_no_member_is_ever_cut_off_by_a_change_of_authority(steps: list[str]) ->
             case "look":
                 seen = {"a": known, "b": seen["b"] if is_down else known}
         for one, other in (("a", "b"), ("b", "a")):
-            assert signer(seen[one]) in [replace(each, signs=True) for each in seen[other]]
+            assert find_signing_ca(seen[one]) in [replace(each, signs=True) for each in seen[other]]
         assert len(known) <= 4
     assert len(known) == 1
 
 
 def test_when_another_one_is_due() -> None:
-    authority = StoredAuthority(b"c", b"k", 0.0)
+    authority = StoredCA(b"c", b"k", 0.0)
     assert is_rotation_due([], 0.0)
-    assert not is_rotation_due([authority], ROTATION_SECONDS - 1)
-    assert is_rotation_due([authority], ROTATION_SECONDS)
+    assert not is_rotation_due([authority], ROTATION_INTERVAL_SECONDS - 1)
+    assert is_rotation_due([authority], ROTATION_INTERVAL_SECONDS)
 
 
 def test_keys_are_not_shown() -> None:
-    assert "secret" not in repr(StoredAuthority(b"cert", b"secret", 1.0))
+    assert "secret" not in repr(StoredCA(b"cert", b"secret", 1.0))

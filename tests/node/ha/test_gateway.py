@@ -5,21 +5,21 @@ import asyncio
 import pytest
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_cluster.forwarding.outcome import Answer, ForwardRefused, ForwardUnknown
-from strongroom_cluster.write_tracker import CURRENT, note_act
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.write_tracker import CURRENT_WRITES, record_side_effect
 from strongroom_node.ha import gateway as module
 from strongroom_node.ha.gateway import Gateway
-from strongroom_node.ha.index_header import HEADER, INCONSISTENT, write_index
+from strongroom_node.ha.index_header import INCONSISTENT_HEADER, INDEX_HEADER, format_index_header
 from strongroom_node.ha.wire import decode_request
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
-GOOD = Answer({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
+GOOD = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
 
 
 class GatewayHarness:
@@ -46,7 +46,7 @@ class GatewayHarness:
     async def read_index(self) -> int:
         self.events.append("read index")
         if self.is_cut_off:
-            raise ProposalRefused("cut off")
+            raise ProposalRejected("cut off")
         return self.applied_index
 
     def confirm(self, term: int) -> asyncio.Future[int | None]:
@@ -88,8 +88,8 @@ def committing(index: int, result=None, error: Exception | None = None):
     """A handler that commits and then returns or raises."""
 
     async def run(request: Request):
-        ticket = Ticket()
-        CURRENT.get().follow(ticket)
+        ticket = WriteFuture()
+        CURRENT_WRITES.get().follow(ticket)
         ticket.settle(index)
         if error is not None:
             raise error
@@ -107,7 +107,7 @@ def raising(error: Exception):
 
 @pytest.fixture(autouse=True)
 def _impatient(monkeypatch):
-    monkeypatch.setattr(module, "LEADER_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
 
 
 # --- on the active node
@@ -152,7 +152,7 @@ async def test_a_write_is_its_own_proof() -> None:
     await harness.ask("update")
     assert harness.events == ["run"]
     assert harness.request.index == 9
-    assert CURRENT.get() is None
+    assert CURRENT_WRITES.get() is None
 
 
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
@@ -223,7 +223,7 @@ async def test_what_made_another_node_active_is_not_done_again() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def step_down(request):
-        note_act()
+        record_side_effect()
         harness.lead = 0
 
     harness.run = step_down
@@ -235,8 +235,8 @@ async def test_a_refused_write_goes_to_the_next_active_node() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        ticket = Ticket()
-        CURRENT.get().follow(ticket)
+        ticket = WriteFuture()
+        CURRENT_WRITES.get().follow(ticket)
         ticket.fail(NotActive("lost"))
         harness.lead = 0
         ticket.result()
@@ -253,8 +253,8 @@ async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        ticket = Ticket()
-        CURRENT.get().follow(ticket)
+        ticket = WriteFuture()
+        CURRENT_WRITES.get().follow(ticket)
         if fate == "committed":
             ticket.settle(3)
         elif fate == "uncertain":
@@ -344,14 +344,14 @@ async def test_wrapped_reads_and_those_that_ask_for_it_go_to_the_active_node() -
 
 async def test_a_refused_forward_is_tried_again_elsewhere() -> None:
     harness = GatewayHarness()
-    harness.forward_results = [ForwardRefused("not active"), ForwardRefused("not active")]
+    harness.forward_results = [ForwardRejected("not active"), ForwardRejected("not active")]
     await harness.ask("update")
     assert harness.events == ["forward"] * 3
 
 
 async def test_this_node_may_become_active_meanwhile() -> None:
     harness = GatewayHarness()
-    harness.forward_results = [ForwardRefused("nobody is")]
+    harness.forward_results = [ForwardRejected("nobody is")]
     harness.run = committing(4)
 
     def win() -> None:
@@ -364,7 +364,7 @@ async def test_this_node_may_become_active_meanwhile() -> None:
 
 async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
     harness = GatewayHarness()
-    harness.forward_results = [ForwardUnknown("lost")]
+    harness.forward_results = [ForwardOutcomeUnknown("lost")]
     with pytest.raises(CommitUnknown):
         await harness.ask("update")
     assert harness.events == ["forward"]
@@ -373,7 +373,7 @@ async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
 
 async def test_clients_are_sent_to_a_node_that_cannot_be_reached_from_here() -> None:
     harness = GatewayHarness()
-    harness.forward_results = [ForwardRefused("cannot be reached")] * 1_000_000
+    harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000
     with pytest.raises(RedirectToActive) as caught:
         await harness.ask("update")
     assert caught.value.address == "http://active:8200"
@@ -409,14 +409,14 @@ async def test_a_node_whose_disk_is_full_has_reads_answered_by_the_active_one() 
 async def test_an_index_is_waited_for() -> None:
     harness = GatewayHarness()
     harness.applied_index = 5
-    await harness.ask(**{HEADER: write_index("c", 5)})
+    await harness.ask(**{INDEX_HEADER: format_index_header("c", 5)})
     assert harness.events == ["read index", "run"]
     with pytest.raises(PreconditionFailed):
-        await harness.ask(**{HEADER: write_index("c", 6)})
-    await harness.ask(**{HEADER: write_index("c", 6), INCONSISTENT: "forward-active-node"})
+        await harness.ask(**{INDEX_HEADER: format_index_header("c", 6)})
+    await harness.ask(**{INDEX_HEADER: format_index_header("c", 6), INCONSISTENT_HEADER: "forward-active-node"})
     assert harness.events[-1] == "forward"
     with pytest.raises(PreconditionFailed):
-        await harness.ask(**{HEADER: write_index("other", 1)})
+        await harness.ask(**{INDEX_HEADER: format_index_header("other", 1)})
 
 
 # --- for other nodes
@@ -429,13 +429,13 @@ async def test_what_another_node_sent_is_answered_here_or_refused() -> None:
     assert (await harness.gateway.handle_forwarded(request)).data == {}
     assert request.index == 8
     harness.run = raising(NotActive("lost"))
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     harness.run = committing(9, error=NotActive("lost half-way"))
     with pytest.raises(CommitUnknown):
         await harness.gateway.handle_forwarded(request)
     harness.lead = 0
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert "forward" not in harness.events  # never sent on twice
 
@@ -445,28 +445,28 @@ async def test_what_its_sender_can_find_is_written_in_one_lead_only() -> None:
     harness = GatewayHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
     request.lead = harness.lead - 1
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert not harness.events
     request.lead = harness.lead + 1
 
     async def run(request):
-        changes = CURRENT.get()
+        changes = CURRENT_WRITES.get()
         changes.look_over(settled)
         harness.lead += 1
         changes.look_over(settled)
 
-    settled = Ticket()
+    settled = WriteFuture()
     settled.settle(1)
     harness.run = run
-    with pytest.raises(ForwardRefused):
+    with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert harness.events == ["run"]
 
 
 async def test_an_answer_that_cannot_be_read_is_none() -> None:
     harness = GatewayHarness()
-    harness.forward_results = [Answer({}, b"")]
+    harness.forward_results = [ForwardedResponse({}, b"")]
     with pytest.raises(Unavailable):
         await harness.ask("update")
 
@@ -477,8 +477,8 @@ async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() 
     async def forward(header, payload, seconds):
         harness.events.append(header["kind"])
         if len(harness.events) < 3:
-            raise ForwardRefused("wait")
-        return Answer({"status": "204", "type": ""}, b"")
+            raise ForwardRejected("wait")
+        return ForwardedResponse({"status": "204", "type": ""}, b"")
 
     harness.gateway._forward = forward
     assert (await harness.gateway.send({"kind": "echo"}, b"")).status == 204

@@ -5,11 +5,11 @@ import threading
 
 import pytest
 
-from strongroom_node.ha.io_thread import Worker
+from strongroom_node.ha.io_thread import IOThread
 
 
 async def test_results_and_errors_come_back():
-    worker = Worker("w")
+    worker = IOThread("w")
     assert await worker.run(divmod, 7, 2) == (3, 1)
     with pytest.raises(ZeroDivisionError):
         await worker.run(divmod, 1, 0)
@@ -18,7 +18,7 @@ async def test_results_and_errors_come_back():
 
 @pytest.mark.parametrize("fails", [False, True])
 async def test_who_is_cancelled_waits_for_the_end(fails):
-    worker, go, begun, ended = Worker("w"), threading.Event(), threading.Event(), []
+    worker, go, begun, ended = IOThread("w"), threading.Event(), threading.Event(), []
 
     def work():
         begun.set()

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 from support.raft_node import running_raft_node
 
-from strongroom_cluster.forwarding.outcome import ForwardUnknown
+from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
 from strongroom_node.ha import gateway as module
-from strongroom_node.ha.gateway import LEAD, Gateway
-from strongroom_node.ha.wire import decode_request, encode_answer
+from strongroom_node.ha.gateway import TERM_FIELD, Gateway
+from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.response import encode_response
 from strongroom_node.sdk.errors import NotFound, RequestError
@@ -58,14 +58,14 @@ class Standby:
     async def _forward(self, header, payload, _seconds):
         self.asked += 1
         request = decode_request(payload, defer_forwarded_body)
-        request.lead = int(header.get(LEAD, "0"))
+        request.lead = int(header.get(TERM_FIELD, "0"))
         first, self.first = self.first, None
         if first is None:
-            return encode_answer(encode_response(request.id, await self.carry_out(request)), request.index)
+            return pack_response(encode_response(request.id, await self.carry_out(request)), request.index)
         await first(request)
         self.followed += 1
         self._node.store.traces.begin(self.followed)  # by the first entry of the next leader
-        raise ForwardUnknown("the connection was lost")
+        raise ForwardOutcomeUnknown("the connection was lost")
 
     async def carry_out(self, request: Request):
         return await self._node.core.cluster.gateway.handle_forwarded(request)
@@ -157,7 +157,7 @@ async def test_what_has_happened_in_part_only_is_unknown(node) -> None:
 
 
 async def test_without_another_leader_nobody_knows(node, monkeypatch) -> None:
-    monkeypatch.setattr(module, "LEADER_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
     standby = Standby(node, nothing)
     monkeypatch.setattr(node.store.traces, "begin", lambda _term: None)
     with pytest.raises(CommitUnknown):

@@ -7,9 +7,9 @@ import pytest
 from support.cluster import running_cluster
 from support.edge import edge, message
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.ha import readiness
-from strongroom_node.ha.readiness import Readiness
+from strongroom_node.ha.readiness import ReadinessProbe
 
 
 class Log:
@@ -27,7 +27,7 @@ class Log:
     async def read_index(self) -> int:
         self.asked += 1
         if self.refuses:
-            raise ProposalRefused("cut off")
+            raise ProposalRejected("cut off")
         await self.may_answer.wait()
         return 7
 
@@ -37,10 +37,10 @@ class Log:
 
 @pytest.fixture
 async def watched(monkeypatch):
-    monkeypatch.setattr(readiness, "SECONDS_MAX", 0.1)
-    monkeypatch.setattr(readiness, "PAUSE_SECONDS", 0.001)
+    monkeypatch.setattr(readiness, "PROBE_TIMEOUT_SECONDS", 0.1)
+    monkeypatch.setattr(readiness, "PROBE_INTERVAL_SECONDS", 0.001)
     log = Log()
-    made = Readiness(log)
+    made = ReadinessProbe(log)
     running = asyncio.ensure_future(made.run())
     yield made, log
     running.cancel()
@@ -75,7 +75,7 @@ async def test_a_log_that_lost_its_end_is_no_use_at_once(watched):
 
 
 async def test_a_short_silence_is_a_failover(watched, monkeypatch):
-    monkeypatch.setattr(readiness, "SECONDS_MAX", 60)  # short whatever else the machine does
+    monkeypatch.setattr(readiness, "PROBE_TIMEOUT_SECONDS", 60)  # short whatever else the machine does
     made, log = watched
     for _ in range(5):
         log.may_answer.clear()
@@ -93,7 +93,7 @@ async def test_a_loop_that_was_held_up_is_no_failure(watched):
     before = log.asked
     await until(lambda: log.asked > before)
     log.may_answer.set()
-    time.sleep(2 * readiness.SECONDS_MAX)
+    time.sleep(2 * readiness.PROBE_TIMEOUT_SECONDS)
     await until(lambda: made.is_failing or log.asked > before + 1)
     assert not made.is_failing
 

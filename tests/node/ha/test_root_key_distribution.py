@@ -6,14 +6,14 @@ from typing import Any
 
 from structlog.testing import capture_logs
 
-from strongroom_node.ha.root_key_distribution import Succession
+from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 
 
 async def test_nothing_is_looked_for_once_the_root_key_is_there() -> None:
     store: Any = SimpleNamespace(
         barrier=SimpleNamespace(is_behind=False), log=None, settings=SimpleNamespace(node_id="n0")
     )
-    succession = Succession(store, lambda reason: None)
+    succession = RootKeyDistributor(store, lambda reason: None)
     with capture_logs() as said:
         running = asyncio.ensure_future(succession.run())
         succession.miss()

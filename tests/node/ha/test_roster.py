@@ -2,9 +2,9 @@
 
 import pytest
 
-from strongroom_node.ha.roster import NodeRecord, Roster, is_sound, own_record
+from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, is_valid_record
 
-RECORD = own_record("http://a:8200", "https://a:8201", "1.2")
+RECORD = build_own_record("http://a:8200", "https://a:8201", "1.2")
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ async def test_only_news_is_written(store, roster) -> None:
     index = store.applied_index
     await roster.note("a", RECORD)
     assert store.applied_index == index
-    moved = own_record("http://b:8200", "https://b:8201", "1.2")
+    moved = build_own_record("http://b:8200", "https://b:8201", "1.2")
     await roster.note("a", moved)
     assert roster.find("a") == moved
 
@@ -32,7 +32,7 @@ async def test_only_news_is_written(store, roster) -> None:
 async def test_an_operators_decision_is_not_undone_by_an_echo(roster) -> None:
     await roster.note("a", RECORD)
     await roster.set_non_voter("a", non_voter=True)
-    await roster.note("a", own_record("http://c:8200", "https://c:8201", "1.3"))
+    await roster.note("a", build_own_record("http://c:8200", "https://c:8201", "1.3"))
     assert roster.find("a").non_voter
     await roster.set_non_voter("a", non_voter=False)
     assert not roster.find("a").non_voter
@@ -59,5 +59,5 @@ async def test_a_node_that_left_is_forgotten(roster) -> None:
 @pytest.mark.parametrize("field", ["api_address", "cluster_address", "hostname", "version"])
 @pytest.mark.parametrize("text", ["x" * 513, "a\nb", "\x1b[31m"])
 def test_what_no_node_would_tell(field, text) -> None:
-    assert is_sound(RECORD)
-    assert not is_sound(NodeRecord(**{field: text}))
+    assert is_valid_record(RECORD)
+    assert not is_valid_record(NodeRecord(**{field: text}))

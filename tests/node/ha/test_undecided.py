@@ -12,7 +12,7 @@ import pytest
 from support.node import running_node
 from support.raft_node import running_raft_node
 
-from strongroom_cluster.errors import ProposalFull, ProposalRefused, ProposalUndecided
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import LogFull, StorageError
 
@@ -92,7 +92,7 @@ async def test_a_refusal_waits_until_what_it_rests_on_is_decided(node, held):
     assert [await outcome(first), await outcome(second)] == ["version 2", MISMATCH]
 
 
-@pytest.mark.parametrize("error", [ProposalRefused("no"), ProposalUndecided("who knows")], ids=["refused", "undecided"])
+@pytest.mark.parametrize("error", [ProposalRejected("no"), ProposalTimedOut("who knows")], ids=["refused", "undecided"])
 async def test_what_rests_on_a_write_that_never_happened_is_computed_again(node, held, error):
     held.is_holding = True
     first = replace(node, 1)
@@ -111,7 +111,7 @@ async def test_without_space_the_refusal_is_the_same_503(node, held):
     await held.until()
     second = replace(node, 1)
     await asyncio.sleep(0)
-    await held.decide(ProposalFull("no space"))
+    await held.decide(ProposalDiskFull("no space"))
     assert [await outcome(first), await outcome(second)] == [LogFull.__name__] * 2
 
 
@@ -125,7 +125,7 @@ async def test_a_node_without_others_does_the_same():
         await held.until()
         assert not (await asyncio.wait(asked, timeout=0.1))[0]
         held.is_holding = False
-        await held.decide(ProposalFull("no space"))
+        await held.decide(ProposalDiskFull("no space"))
         assert [await outcome(one) for one in asked] == [LogFull.__name__] * 2
 
 
@@ -146,7 +146,7 @@ async def test_every_refusal_does(node, held, case):
     asked = asyncio.ensure_future(node.ask(second, path, **other))
     await asyncio.sleep(0.01)
     held.is_holding = False
-    await held.decide(ProposalRefused("no"))
+    await held.decide(ProposalRejected("no"))
     assert await outcome(lost) == "LogBusy"
     assert await outcome(asked) == expected
 
@@ -193,7 +193,7 @@ async def test_what_clients_see_of_one_key_is_linearizable(node, held, seed):
         while True:
             await held.until()
             await asyncio.sleep(chance.random() / 300)
-            fate = chance.choice([None, None, ProposalRefused("no"), ProposalUndecided("who knows")])
+            fate = chance.choice([None, None, ProposalRejected("no"), ProposalTimedOut("who knows")])
             await held.decide(fate)
             newest.append((await node.ask("read", "kv/data/x")).data["metadata"]["version"])
 

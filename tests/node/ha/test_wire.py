@@ -9,15 +9,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_cluster.forwarding.outcome import Answer as Reply
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.ha import wire
 from strongroom_node.ha.wire import (
     WireInvalid,
-    as_ceremony,
-    decode_answer,
+    convert_to_legacy_ceremony,
     decode_request,
-    encode_answer,
     encode_request,
+    pack_response,
+    unpack_response,
 )
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.sdk.request import Operation, Request
@@ -185,17 +185,17 @@ def test_what_cannot_be_sent_is_refused(monkeypatch) -> None:
 
 def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
     begun = Request(Operation.UPDATE, "sys/rekey/init", {"secret_shares": 1}, token="t")
-    assert msgspec.msgpack.decode(as_ceremony(encode_request(begun))) == [
+    assert msgspec.msgpack.decode(convert_to_legacy_ceremony(encode_request(begun))) == [
         "POST",
         "sys/rekey/init",
         {"secret_shares": 1},
     ]
     for operation, method in ((Operation.READ, "GET"), (Operation.DELETE, "DELETE"), (Operation.LIST, "LIST")):
-        told = as_ceremony(encode_request(Request(operation, "sys/generate-root/attempt")))
+        told = convert_to_legacy_ceremony(encode_request(Request(operation, "sys/generate-root/attempt")))
         assert msgspec.msgpack.decode(told) == [method, "sys/generate-root/attempt", {}]
-    assert as_ceremony(encode_request(Request(Operation.READ, "sys/rekey/backup"))) is None
+    assert convert_to_legacy_ceremony(encode_request(Request(Operation.READ, "sys/rekey/backup"))) is None
     unread = Request(Operation.UPDATE, "secret/data/x", body=b'{"no": json}')
-    assert as_ceremony(encode_request(unread)) is None  # who answers it says what is wrong
+    assert convert_to_legacy_ceremony(encode_request(unread)) is None  # who answers it says what is wrong
 
 
 @given(
@@ -208,7 +208,7 @@ def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
 @settings(max_examples=50)
 def test_an_answer_comes_back_as_it_was(status, body, kind, headers, index) -> None:
     answer = EncodedResponse(status, body, kind, headers or None)
-    assert decode_answer(encode_answer(answer, index)) == (answer, index)
+    assert unpack_response(pack_response(answer, index)) == (answer, index)
 
 
 BAD_HEADERS = (
@@ -221,4 +221,4 @@ BAD_HEADERS = (
 @pytest.mark.parametrize("header", BAD_HEADERS)
 def test_an_answer_without_a_status_is_none(header) -> None:
     with pytest.raises(WireInvalid):
-        decode_answer(Reply(header, b""))
+        unpack_response(ForwardedResponse(header, b""))

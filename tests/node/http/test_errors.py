@@ -20,7 +20,7 @@ SECRET = "hvs.supersecret"
         (RuntimeError(SECRET), 500, ["internal error"]),
         (RecursionError(SECRET), 500, ["internal error"]),
         (ExceptionGroup(SECRET, [ValueError(SECRET)]), 500, ["internal error"]),
-        (storage.StoreDamaged(SECRET), 500, ["internal error"]),
+        (storage.StoreCorrupt(SECRET), 500, ["internal error"]),
         (storage.KeyTooLong("the path is longer than 500 bytes"), 400, ["the path is longer than 500 bytes"]),
         (storage.BarrierSealed(), 503, ["Vault is sealed"]),
         (storage.NotActive(), 503, ["node is not active"]),

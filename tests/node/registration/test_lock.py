@@ -9,8 +9,8 @@ from support.fake_consul import FakeConsul
 from support.fake_vault import running_fake
 
 from strongroom_node.registration import lock
-from strongroom_node.registration.agent import Agent
-from strongroom_node.registration.lock import ConsulLock, gives_up
+from strongroom_node.registration.agent import ConsulAgent
+from strongroom_node.registration.lock import ConsulLock, should_release_lock
 
 KEY = "vault/core/lock"
 
@@ -20,7 +20,7 @@ class Contender:
 
     def __init__(self, fake, name):
         self.leads, self.can_lead = False, True
-        self.lock = ConsulLock(Agent(fake.address), KEY, name, self.is_leading, 10.0)
+        self.lock = ConsulLock(ConsulAgent(fake.address), KEY, name, self.is_leading, 10.0)
 
     def is_leading(self):
         self.leads = self.can_lead and (self.leads or self.lock.is_held)
@@ -29,9 +29,9 @@ class Contender:
 
 @pytest.fixture
 def consul(monkeypatch):
-    monkeypatch.setattr(lock, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(lock, "POLL_INTERVAL_SECONDS", 0.01)
     monkeypatch.setattr(lock, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(lock, "STAND_BACK_SECONDS", 0.3)
+    monkeypatch.setattr(lock, "REACQUIRE_DELAY_SECONDS", 0.3)
     fake = FakeConsul(now=time.monotonic)
     with running_fake(vault=fake):
         yield fake
@@ -72,7 +72,7 @@ async def test_the_key_always_has_the_flags_that_vault_requires(consul):
 
 
 async def test_who_cannot_lead_lets_another_one_try(consul, monkeypatch):
-    monkeypatch.setattr(lock, "LEAD_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(lock, "LEADERSHIP_TIMEOUT_SECONDS", 0.05)
     cut_off, well = Contender(consul, "cut off"), Contender(consul, "well")
     cut_off.can_lead = False
     cut_off.lock.start()
@@ -98,17 +98,19 @@ async def test_a_session_that_ended_is_replaced_and_an_agent_that_is_away_asked_
 
 def test_a_holder_gives_up_when_it_leads_no_more_or_never_could():
     for has_led, is_leading, late in product((False, True), repeat=3):
-        found = gives_up(lock.LEAD_SECONDS_MAX + (0.1 if late else -0.1), has_led=has_led, is_leading=is_leading)
+        found = should_release_lock(
+            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if late else -0.1), has_led=has_led, is_leading=is_leading
+        )
         assert found == (not is_leading and (has_led or late))
 
 
 async def test_an_answer_that_is_not_consul_s_keeps_nobody_from_trying_again(consul, monkeypatch):
-    pages, ask = {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]}, Agent._ask
+    pages, ask = {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]}, ConsulAgent._ask
 
     async def through_a_proxy(agent, method, path, *more):
         return pages[path].pop() if pages.get(path) else await ask(agent, method, path, *more)
 
-    monkeypatch.setattr(Agent, "_ask", through_a_proxy)
+    monkeypatch.setattr(ConsulAgent, "_ask", through_a_proxy)
     one, two = Contender(consul, "one"), Contender(consul, "two")
     one.lock.start()
     await until(lambda: one.leads)

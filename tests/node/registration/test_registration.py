@@ -11,14 +11,14 @@ from support.fake_consul import FakeConsul
 from support.fake_vault import Answer, FakeVault, running_fake
 
 from strongroom_node.registration import kubernetes, publisher
-from strongroom_node.registration.agent import find_agent
-from strongroom_node.registration.publisher import Publishing
-from strongroom_node.registration.registry import Place, PublishFailed, State, make_registration
+from strongroom_node.registration.agent import create_consul_agent
+from strongroom_node.registration.publisher import StatePublisher
+from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState, create_registration
 from strongroom_node.server import registrations
 
-PLACE = Place("one.example.com", 8200, "1.2.3+x y")
-ACTIVE = State(is_active=True, is_sealed=False, is_initialized=True)
-STANDBY = State(is_active=False, is_sealed=False, is_initialized=True)
+PLACE = ServiceEndpoint("one.example.com", 8200, "1.2.3+x y")
+ACTIVE = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
+STANDBY = ServiceState(is_active=False, is_sealed=False, is_initialized=True)
 ID = "vault:one.example.com:8200"
 CHECK = f"{ID}:vault-sealed-check"
 
@@ -33,12 +33,12 @@ def consul():
 
 
 def registered(fake, **settings):
-    return make_registration("consul", {"address": fake.address, "token": "c-token", **settings}, PLACE, {})
+    return create_registration("consul", {"address": fake.address, "token": "c-token", **settings}, PLACE, {})
 
 
 async def test_consul_knows_who_is_active_and_who_is_sealed(consul):
     made = registered(consul, service_tags=("a", "b"), service_meta={"zone": "x"})
-    await made.publish(State())
+    await made.publish(ServiceState())
     assert consul.services[ID]["Tags"] == ["a", "b", "standby"]
     assert consul.status(CHECK) == "critical"
     await made.publish(ACTIVE)
@@ -77,18 +77,18 @@ async def test_an_agent_that_forgot_the_service_gets_it_again(consul):
 
 async def test_consul_s_own_variables_count_and_no_token_is_shown(consul):
     environ = {"CONSUL_HTTP_ADDR": consul.address, "CONSUL_HTTP_TOKEN": "wrong-token"}
-    made = make_registration("consul", {"address": "nowhere:1", "token": "c-token"}, PLACE, environ)
+    made = create_registration("consul", {"address": "nowhere:1", "token": "c-token"}, PLACE, environ)
     with pytest.raises(PublishFailed, match="Permission denied") as raised:
         await made.publish(ACTIVE)
     assert "token" not in str(raised.value)
-    assert "wrong-token" not in repr(find_agent({}, environ))
+    assert "wrong-token" not in repr(create_consul_agent({}, environ))
 
 
 async def test_a_unix_socket_and_a_token_file_that_is_replaced(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the path of a socket has at most 107 bytes
     fake, token_file = FakeConsul(token="first"), tmp_path / "token"
     environ = {"CONSUL_HTTP_TOKEN_FILE": str(token_file)}
-    registration = make_registration("consul", {"address": "unix://consul.sock"}, PLACE, environ)
+    registration = create_registration("consul", {"address": "unix://consul.sock"}, PLACE, environ)
     with running_fake(ThreadingUnixStreamServer, fake, server_address="consul.sock"):
         with pytest.raises(PublishFailed, match="cannot read CONSUL_HTTP_TOKEN_FILE"):
             await registration.publish(ACTIVE)
@@ -169,7 +169,7 @@ async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
 )
 def test_what_cannot_be_published_stops_the_start(environ, reason):
     with pytest.raises(ValueError, match=reason):
-        make_registration("kubernetes", {}, PLACE, environ)
+        create_registration("kubernetes", {}, PLACE, environ)
 
 
 class Listener:
@@ -191,11 +191,11 @@ class Listener:
 
 
 async def test_each_change_is_published_once_and_failures_are_tried_again(monkeypatch):
-    monkeypatch.setattr(publisher, "LOOK_SECONDS", 0.001)
+    monkeypatch.setattr(publisher, "POLL_INTERVAL_SECONDS", 0.001)
     monkeypatch.setattr(publisher, "RETRY_SECONDS", 0.002)
-    place, states = Listener(), [State()]
-    task = asyncio.create_task(Publishing("consul", place, lambda: states[0]).run())
-    assert await place.heard.get() == (State(), False)
+    place, states = Listener(), [ServiceState()]
+    task = asyncio.create_task(StatePublisher("consul", place, lambda: states[0]).run())
+    assert await place.heard.get() == (ServiceState(), False)
     with capture_logs() as logs:
         place.fails, states[0] = True, ACTIVE
         for _ in range(3):

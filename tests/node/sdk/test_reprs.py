@@ -6,7 +6,7 @@ from strongroom_node.core.ceremonies.endpoints import Asked
 from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, PingIDSettings
 from strongroom_node.identity.mfa.services.service import Caller
 from strongroom_node.sdk.certificates import Block
-from strongroom_node.seals.transit.client import TransitAnswer
+from strongroom_node.seals.transit.client import TransitResponse
 
 
 @pytest.mark.parametrize(
@@ -18,7 +18,7 @@ from strongroom_node.seals.transit.client import TransitAnswer
         DuoSettings(secret_key="hidden", integration_key="hidden", api_hostname="duo.example"),
         OktaSettings(org_name="acme", api_token="hidden"),
         PingIDSettings(key=b"hidden", token="hidden", org_alias="acme", idp_url="https://ping.example"),
-        TransitAnswer(data={"plaintext": "hidden"}, auth={"client_token": "hidden"}),
+        TransitResponse(data={"plaintext": "hidden"}, auth={"client_token": "hidden"}),
     ],
     ids=lambda holder: type(holder).__name__,
 )

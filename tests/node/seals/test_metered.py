@@ -4,13 +4,13 @@ import pytest
 from support.fake_kms import FakeKMS
 from support.seal_suite import KEY, SealSuite
 
-from strongroom_node.seals.metered import CountedSeal
+from strongroom_node.seals.metered import MeteredSeal
 from strongroom_storage.seal.errors import SealUnavailable
 
 
 def counted(service, calls=None):
     ticks = iter(range(1000))
-    return CountedSeal(
+    return MeteredSeal(
         service.seal(), lambda *call: None if calls is None else calls.append(call), lambda: float(next(ticks))
     )
 

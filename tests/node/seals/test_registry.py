@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.seals import registry
-from strongroom_node.seals.registry import SealType, find_seal, make_seal
+from strongroom_node.seals.registry import SealType, create_seal, find_seal
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_storage.seal.errors import SealConfigInvalid, SealUnavailable, UnwrapFailed
 
@@ -19,8 +19,8 @@ async def test_a_shamir_seal_without_its_key_can_do_nothing():
 
 
 def test_kinds_and_who_holds_what():
-    assert (make_seal().kind, make_seal().stores_keys) == ("shamir", False)
-    static = make_seal("static", {"current_key_id": "k1", "current_key": "00" * 32})
+    assert (create_seal().kind, create_seal().stores_keys) == ("shamir", False)
+    static = create_seal("static", {"current_key_id": "k1", "current_key": "00" * 32})
     assert (static.kind, static.stores_keys) == ("static", True)
 
 
@@ -36,7 +36,7 @@ def test_kinds_and_who_holds_what():
 )
 def test_what_is_missing_is_said_by_name(kind, settings, message):
     with pytest.raises(SealConfigInvalid, match=message):
-        make_seal(kind, settings)
+        create_seal(kind, settings)
 
 
 def test_a_package_may_bring_a_seal(monkeypatch):

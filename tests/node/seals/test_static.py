@@ -4,10 +4,10 @@ import base64
 
 import pytest
 
-from strongroom_node.config.notices import notices_of
+from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.seals.static import make, read_key
+from strongroom_node.seals.static import create_seal, read_key
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 
 KEY = bytes(range(200, 232))
@@ -70,14 +70,16 @@ def test_an_endless_file_is_not_read_to_its_end():
 def test_stanzas_that_cannot_work_are_refused(settings, message):
     good = {} if "is required" in message else {"current_key_id": "a", "current_key": "00" * 32}
     with pytest.raises(SealConfigInvalid, match=message) as refused:
-        make({**good, **settings})
+        create_seal({**good, **settings})
     assert "00" * 32 not in str(refused.value)
 
 
 async def test_a_blob_of_the_previous_key_opens_and_asks_to_be_wrapped_again():
-    old = make({"current_key_id": "a", "current_key": "00" * 32})
+    old = create_seal({"current_key_id": "a", "current_key": "00" * 32})
     blob = await old.wrap(b"root key")
-    new = make({"current_key_id": "b", "current_key": "11" * 32, "previous_key_id": "a", "previous_key": "00" * 32})
+    new = create_seal(
+        {"current_key_id": "b", "current_key": "11" * 32, "previous_key_id": "a", "previous_key": "00" * 32}
+    )
     assert (await new.unwrap(blob)).reveal() == b"root key"
     assert not new.is_current(blob)
     assert new.is_current(await new.wrap(b"root key"))
@@ -105,5 +107,5 @@ def test_a_value_that_may_be_a_mistyped_key_is_explained_but_not_repeated(value,
 
 def test_a_path_as_long_as_a_key_gets_a_warning():
     seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
-    (notice,) = notices_of(ServerConfig(seals=(seal,)), {})
+    (notice,) = collect_notices(ServerConfig(seals=(seal,)), {})
     assert "current_key looks like a path, but its text is used as the key" in str(notice)

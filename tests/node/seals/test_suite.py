@@ -4,7 +4,7 @@ import pytest
 from support.fake_kms import FakeKMS
 from support.seal_suite import SealSuite
 
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_storage.seal.errors import SealUnavailable
 
@@ -21,14 +21,14 @@ NEW = {"current_key_id": "k2", "current_key": "11" * 32, "previous_key_id": "k1"
 
 
 class TestStatic(SealSuite):
-    seal = pytest.fixture(lambda _self: make_seal("static", OLD))
-    stranger = pytest.fixture(lambda _self: make_seal("static", {**OLD, "current_key": "22" * 32}))
+    seal = pytest.fixture(lambda _self: create_seal("static", OLD))
+    stranger = pytest.fixture(lambda _self: create_seal("static", {**OLD, "current_key": "22" * 32}))
     away = pytest.fixture(lambda _self: None)
 
     @pytest.fixture
     def rotate(self):
         async def rotated():
-            return make_seal("static", NEW)
+            return create_seal("static", NEW)
 
         return rotated
 

@@ -25,8 +25,13 @@ from support.server import START_SECONDS_MAX, free_port, running_production
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.server.certificates import Renewal, is_due, keep_first, pause_after
-from strongroom_node.server.development import certificate_builder, general_name
+from strongroom_node.server.certificates import (
+    ListenerCertificateRenewer,
+    compute_check_delay,
+    create_bootstrap_certificate,
+    is_renewal_due,
+)
+from strongroom_node.server.development import build_san, create_certificate_builder
 from strongroom_node.server.plan import read_plan
 
 MINUTE = 60.0
@@ -35,12 +40,12 @@ MINUTE = 60.0
 def certificate(*names, issuer="CA", begins=0.0, ends=3 * MINUTE, signer=None):
     key = ec.generate_private_key(ec.SECP256R1())
     name, other = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)]) for text in ("node", issuer))
-    builder = certificate_builder(name, other, key, key, dt.datetime.now(dt.UTC), is_ca=False)
+    builder = create_certificate_builder(name, other, key, key, dt.datetime.now(dt.UTC), is_ca=False)
     builder._not_valid_before, builder._not_valid_after = (
         dt.datetime.fromtimestamp(moment, dt.UTC).replace(tzinfo=None) for moment in (begins, ends)
     )
     if names:
-        alternatives = x509.SubjectAlternativeName([general_name(name) for name in names])
+        alternatives = x509.SubjectAlternativeName([build_san(name) for name in names])
         builder = builder.add_extension(alternatives, critical=False)
     return builder.sign(signer or key, hashes.SHA256())
 
@@ -48,18 +53,18 @@ def certificate(*names, issuer="CA", begins=0.0, ends=3 * MINUTE, signer=None):
 def test_when_another_certificate_is_wanted():
     held = certificate("a.example.com", "127.0.0.1")
     own = ["127.0.0.1", "a.example.com"]
-    assert not is_due(held, own, 2 * MINUTE - 1)
-    assert is_due(held, own, 2 * MINUTE)
-    assert is_due(held, own, 9 * MINUTE)
-    assert is_due(held, ["a.example.com"], 0.0)
-    assert not is_due(held, [], 0.0)
-    assert is_due(certificate(issuer="node"), [], 0.0)
+    assert not is_renewal_due(held, own, 2 * MINUTE - 1)
+    assert is_renewal_due(held, own, 2 * MINUTE)
+    assert is_renewal_due(held, own, 9 * MINUTE)
+    assert is_renewal_due(held, ["a.example.com"], 0.0)
+    assert not is_renewal_due(held, [], 0.0)
+    assert is_renewal_due(certificate(issuer="node"), [], 0.0)
     namesake = ec.generate_private_key(ec.SECP256R1())
-    assert not is_due(certificate(issuer="node", signer=namesake), [], 0.0)
-    assert is_due(certificate(), own, 0.0)
-    assert pause_after(held) == 3.0
-    assert pause_after(certificate(ends=6.0)) == 0.25
-    assert pause_after(certificate(ends=1e6)) == MINUTE
+    assert not is_renewal_due(certificate(issuer="node", signer=namesake), [], 0.0)
+    assert is_renewal_due(certificate(), own, 0.0)
+    assert compute_check_delay(held) == 3.0
+    assert compute_check_delay(certificate(ends=6.0)) == 0.25
+    assert compute_check_delay(certificate(ends=1e6)) == MINUTE
 
 
 def test_without_a_folder_there_is_no_place_for_the_key(tmp_path):
@@ -94,7 +99,9 @@ def config(tmp_path):
 async def renewed(core, *configs):
     """Wait until a certificate was renewed; that of the last listener."""
     done = asyncio.Event()
-    task = asyncio.create_task(Renewal(core, lambda: done.set() or True, core.now).run(lambda: configs))
+    task = asyncio.create_task(
+        ListenerCertificateRenewer(core, lambda: done.set() or True, core.now).run(lambda: configs)
+    )
     try:
         async with asyncio.timeout(60):
             await done.wait()
@@ -114,9 +121,9 @@ async def test_a_file_that_was_deleted_or_damaged_is_made_anew(core, config, tmp
         else:
             file.write_bytes(file.read_bytes()[kept])
 
-    keep_first(config)
+    create_bootstrap_certificate(config)
     damage()
-    keep_first(config)  # as at a start
+    create_bootstrap_certificate(config)  # as at a start
     assert b"KEY-----\n-----BEGIN CERTIFICATE" in file.read_bytes()
     damage()
     assert (await renewed(core, config)).issuer.rfc4514_string() == "CN=Root"
@@ -136,7 +143,7 @@ async def test_the_listener_gets_the_chain_of_any_kind_of_issuer(config, tmp_pat
         await node.policy("listener", 'path "pki/sign/node" { capabilities = ["update"] }')
         await renewed(node.core, config)
         chain = x509.load_pem_x509_certificates((tmp_path / "data" / "listener.pem").read_bytes())
-        assert not is_due(chain[0], config.tls_pki_names, node.core.now())
+        assert not is_renewal_due(chain[0], config.tls_pki_names, node.core.now())
     chain[0].verify_directly_issued_by(issuer)
     assert chain[1:] == ([] if hierarchy == "root" else [issuer]), "clients have the root already"
 
@@ -156,7 +163,7 @@ async def test_one_that_cannot_be_renewed_leaves_the_others_theirs(core, config,
 
 @pytest.mark.parametrize("turns", range(4))
 async def test_a_node_that_is_told_to_reload_and_to_stop_at_once_stops(core, turns):
-    renewal = Renewal(core, lambda: True)
+    renewal = ListenerCertificateRenewer(core, lambda: True)
     running = asyncio.create_task(renewal.run(list))
     await asyncio.sleep(0)
     renewal.wake()

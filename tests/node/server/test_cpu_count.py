@@ -32,8 +32,8 @@ def test_a_container_counts_the_cores_it_has_the_time_of(quota: str, usable: int
     (groups / "cpu.max").write_text(quota)
     for own in ("0::/\n", "0::/outside/of/it\n", "", "nonsense\n"):
         (groups / "own").write_text(own)
-        assert cpu_count.usable_cores() == usable
-        assert cpu_count.spare_cores() == workers
+        assert cpu_count.count_usable_cores() == usable
+        assert cpu_count.count_spare_cores() == workers
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_a_unit_has_the_least_of_its_quota_and_those_above(unit: str, above: str
     service.mkdir(parents=True)
     (service / "cpu.max").write_text(f"{unit} 100000\n")
     (groups / "system.slice" / "cpu.max").write_text(f"{above} 100000\n")
-    assert cpu_count.usable_cores() == usable
+    assert cpu_count.count_usable_cores() == usable
 
 
 def test_the_first_version_of_control_groups(groups: Path) -> None:
@@ -55,4 +55,4 @@ def test_the_first_version_of_control_groups(groups: Path) -> None:
     service.mkdir(parents=True)
     (service / "cpu.cfs_quota_us").write_text("400000\n")
     (service / "cpu.cfs_period_us").write_text("100000\n")
-    assert cpu_count.usable_cores() == 4
+    assert cpu_count.count_usable_cores() == 4

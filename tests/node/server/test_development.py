@@ -4,12 +4,12 @@ from dataclasses import replace
 
 from cryptography import x509
 
-from strongroom_node.config.schema import development_config
-from strongroom_node.server.development import make_certificates, random_root_token, with_tls
+from strongroom_node.config.schema import build_dev_config
+from strongroom_node.server.development import generate_certificates, random_root_token, with_tls
 
 
 def test_the_certificate_is_signed_by_the_ca_and_names_the_machine(tmp_path):
-    made = make_certificates(str(tmp_path / "tls"), ["vault.test", "10.1.2.3"])
+    made = generate_certificates(str(tmp_path / "tls"), ["vault.test", "10.1.2.3"])
     ca = x509.load_pem_x509_certificate(made.ca.read_bytes())
     own = x509.load_pem_x509_certificate((made.folder / "vault-cert.pem").read_bytes())
     own.verify_directly_issued_by(ca)
@@ -26,11 +26,11 @@ def test_the_certificate_is_signed_by_the_ca_and_names_the_machine(tmp_path):
 def test_a_temporary_folder_goes_away(monkeypatch, tmp_path):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.setattr("tempfile.tempdir", None)
-    made = make_certificates("", [])
+    made = generate_certificates("", [])
     assert made.folder.parent == tmp_path
     made.remove()
     assert not made.folder.exists()
-    listener = with_tls(development_config(), made).listeners[0]
+    listener = with_tls(build_dev_config(), made).listeners[0]
     assert not listener.tls_disable
     assert replace(listener, tls_disable=True).tls_cert_file.endswith("vault-cert.pem")
 

@@ -25,7 +25,7 @@ def test_nobody_gets_a_dump():
 def test_a_limit_is_told_before_anything_is_locked(monkeypatch):
     monkeypatch.setattr(hardening, "_has_capability", lambda _number: False)
     monkeypatch.setattr(resource, "getrlimit", lambda _name: (65536, 65536))
-    with pytest.raises(hardening.MemoryLockRefused, match="CAP_IPC_LOCK"):
+    with pytest.raises(hardening.MemoryLockFailed, match="CAP_IPC_LOCK"):
         hardening.lock_memory()
 
 

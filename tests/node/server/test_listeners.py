@@ -9,12 +9,16 @@ from support.certificates import DAY, Authority
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
 from strongroom_node.http.server.tls import create_tls_context, load_certificates
 from strongroom_node.http.settings import JSONLimits, Timeouts
-from strongroom_node.server.listeners import certificate_readings, log_unusable_certificates, settings_of
-from strongroom_node.telemetry.metrics import Reading
+from strongroom_node.server.listeners import (
+    build_listener_settings,
+    collect_certificate_metrics,
+    log_unusable_certificates,
+)
+from strongroom_node.telemetry.metrics import MetricReading
 
 
 def test_a_plain_listener_gets_the_usual_limits():
-    settings = settings_of(ListenerConfig(address="127.0.0.1:8200", tls_disable=True), 90.0)
+    settings = build_listener_settings(ListenerConfig(address="127.0.0.1:8200", tls_disable=True), 90.0)
     assert (settings.host, settings.port, settings.path, settings.tls) == ("127.0.0.1", 8200, None, None)
     assert settings.timeouts == Timeouts()
     assert settings.json_limits == JSONLimits()
@@ -24,7 +28,7 @@ def test_a_plain_listener_gets_the_usual_limits():
 
 
 def test_tls_proxies_and_limits_arrive():
-    settings = settings_of(
+    settings = build_listener_settings(
         ListenerConfig(
             address="[::1]:1",
             tls_cert_file="/c",
@@ -69,7 +73,7 @@ def test_tls_proxies_and_limits_arrive():
 
 
 def test_a_socket_has_no_tls_and_keeps_its_mode():
-    settings = settings_of(ListenerConfig(type="unix", address="/run/s.sock", socket_mode=0o660), 90.0)
+    settings = build_listener_settings(ListenerConfig(type="unix", address="/run/s.sock", socket_mode=0o660), 90.0)
     assert (settings.path, settings.socket_mode, settings.tls) == (Path("/run/s.sock"), 0o660, None)
 
 
@@ -88,19 +92,19 @@ def test_the_life_of_a_certificate_is_known_and_follows_a_reload(tmp_path):
 
     first = put(30)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
-    settings = settings_of(config, 90.0)
+    settings = build_listener_settings(config, 90.0)
     shown, plain = (
         SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
         SimpleNamespace(context=None),
     )
     label = (("listener", "127.0.0.1:8200"),)
-    assert list(certificate_readings([shown, plain])) == [
-        Reading("listener.certificate.begins", first[0], label),
-        Reading("listener.certificate.ends", first[1], label),
+    assert list(collect_certificate_metrics([shown, plain])) == [
+        MetricReading("listener.certificate.begins", first[0], label),
+        MetricReading("listener.certificate.ends", first[1], label),
     ]
     second = put(60)
     load_certificates(shown.context, settings.tls)
-    assert [reading.value for reading in certificate_readings([shown])] == list(second)
+    assert [reading.value for reading in collect_certificate_metrics([shown])] == list(second)
     assert second[1] >= first[1] + 29 * DAY.total_seconds()
 
 
@@ -109,7 +113,7 @@ def test_a_certificate_that_clients_refuse_is_in_the_log(tmp_path):
     (tmp_path / "crt").write_text(issued.pem)
     (tmp_path / "key").write_text(issued.key_pem)
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
-    settings = settings_of(config, 90.0)
+    settings = build_listener_settings(config, 90.0)
     shown = [
         SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
         SimpleNamespace(context=None),

@@ -5,11 +5,11 @@ import trustme
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.storage import RaftConfig, RetryJoin
-from strongroom_node.server.membership import join_targets
+from strongroom_node.server.membership import build_join_targets
 
 
 def targets(**more):
-    return join_targets(RaftConfig(retry_join=(RetryJoin(leader_api_addr="https://one:8200", **more),)))
+    return build_join_targets(RaftConfig(retry_join=(RetryJoin(leader_api_addr="https://one:8200", **more),)))
 
 
 def test_an_authority_from_a_file_as_people_save_it(tmp_path):

@@ -7,23 +7,23 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.server.development import make_certificates
-from strongroom_node.server.node import Node
-from strongroom_node.server.plan import log_settings, read_plan
-from strongroom_node.telemetry.log import Log
-from strongroom_node.telemetry.metrics import own_hostname
+from strongroom_node.server.development import generate_certificates
+from strongroom_node.server.node import ServerNode
+from strongroom_node.server.plan import build_log_settings, read_plan
+from strongroom_node.telemetry.log import ServerLog
+from strongroom_node.telemetry.metrics import get_hostname
 
 
 @asynccontextmanager
 async def running(options):
     plan = read_plan(options, {})
     stream = io.StringIO()
-    log = Log(log_settings(plan.config), stream)
+    log = ServerLog(build_log_settings(plan.config), stream)
     log.install()
-    node = Node(options, plan, log, options.dev_root_token_id)
+    node = ServerNode(options, plan, log, options.dev_root_token_id)
     node.stream = stream
     try:
         node.share = await node.start()
@@ -125,12 +125,12 @@ disable_mlock = true
 async def test_answers_tell_the_node_only_if_so_wanted(tmp_path):
     wanted = "enable_response_header_hostname = true\nenable_response_header_raft_node_id = true"
     told = await headers_told(tmp_path, wanted)
-    assert told == {"X-Vault-Hostname": own_hostname(), "X-Vault-Raft-Node-ID": "one"}
+    assert told == {"X-Vault-Hostname": get_hostname(), "X-Vault-Raft-Node-ID": "one"}
     assert await headers_told(tmp_path, "") == {"X-Vault-Hostname": None, "X-Vault-Raft-Node-ID": None}
 
 
 async def test_a_failed_log_ends_the_node(dev):
-    dev.fail(JournalDamaged("the disk is gone"))
+    dev.fail(JournalCorrupt("the disk is gone"))
     dev.fail(OSError("later"))
     assert dev.ended.is_set()
     assert str(dev.failure) == "the disk is gone"
@@ -155,13 +155,13 @@ async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_p
     def write(level, ttl="768h"):
         file.write_text(CONFIGURATION.format(folder=tmp_path, level=level, ttl=ttl))
 
-    first = make_certificates(str(tmp_path / "tls"), [])
+    first = generate_certificates(str(tmp_path / "tls"), [])
     trust_first = ssl.create_default_context(cafile=first.ca)
     write("info")
     async with running(ServerOptions(config_paths=(str(file),))) as node:
         url = f"{node.address}/v1/sys/seal-status"
         assert (await get(url, context=trust_first))[0] == 200
-        second = make_certificates(str(tmp_path / "tls"), [])
+        second = generate_certificates(str(tmp_path / "tls"), [])
         trust_second = ssl.create_default_context(cafile=second.ca)
         write("debug", "24h")
         file.write_text(file.read_text() + 'user_lockout "all" { lockout_threshold = 9 }')
@@ -197,7 +197,7 @@ async def test_a_node_that_never_started_can_be_stopped(tmp_path):
     options = ServerOptions(config_paths=(str(file),))
     plan = read_plan(options, {})
     for _ in range(2):  # the second finds the folder unlocked
-        node = Node(options, plan, Log(log_settings(plan.config), io.StringIO()), "")
+        node = ServerNode(options, plan, ServerLog(build_log_settings(plan.config), io.StringIO()), "")
         await node.stop()
 
 

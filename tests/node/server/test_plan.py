@@ -2,8 +2,8 @@ import pytest
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.server.plan import core_config, log_settings, metrics_settings, read_plan
-from strongroom_node.telemetry.log import Log
+from strongroom_node.server.plan import build_core_config, build_log_settings, build_metrics_settings, read_plan
+from strongroom_node.telemetry.log import ServerLog
 
 TEXT = """
 storage "file" { path = "/data" }
@@ -26,7 +26,7 @@ def test_flags_count_more_than_files_until_a_reload(file):
     options = ServerOptions(config_paths=(str(file),), log_level="error", log_format="json", log_file="/l/")
     config = read_plan(options, {}).config
     assert (config.log_level, config.log_format, config.log_file) == ("error", "json", "/l/")
-    assert log_settings(config).level == "error"
+    assert build_log_settings(config).level == "error"
     assert read_plan(options, {}, is_reload=True).config.log_level == "debug"
 
 
@@ -50,7 +50,7 @@ def test_a_setting_is_read_alike_wherever_it_comes_from(file, flag, variable, se
     file.write_text(TEXT.replace('log_level = "debug"', f'{setting} = "{given}"'))
     told.append(read_plan(ServerOptions(config_paths=paths), {}))
     assert [getattr(plan.config, setting) for plan in told] == [taken] * 4
-    Log(log_settings(told[0].config))
+    ServerLog(build_log_settings(told[0].config))
 
 
 @pytest.mark.parametrize(
@@ -70,11 +70,11 @@ def test_a_flag_or_variable_that_is_wrong_is_named(file, options, environ, reaso
 def test_what_the_core_and_the_metrics_are_told(file):
     options = ServerOptions(config_paths=(str(file),))
     config = read_plan(options, {}).config
-    told = core_config(config, options, "")
+    told = build_core_config(config, options, "")
     assert (told.default_lease_ttl, told.storage_type, told.api_addr) == (3600.0, "file", "http://127.0.0.1:8300")
     assert told.user_lockout == {"all": {"lockout_threshold": 3}}
     assert told.sanitized["storage"]["type"] == "file"
-    metrics = metrics_settings(config)
+    metrics = build_metrics_settings(config)
     assert (metrics.hostname, metrics.usage_seconds, metrics.prometheus_seconds) == ("", 0.0, 30.0)
 
 
@@ -97,6 +97,6 @@ def test_a_development_server_can_have_a_configuration_file_too(tmp_path):
     config = read_plan(ServerOptions(config_paths=(str(path),), dev=True), {}).config
     assert config.max_lease_ttl == 86400.0
     assert config.storage.type == "inmem"
-    told = core_config(config, ServerOptions(dev=True, dev_kv_v1=True), "hvs.root")
+    told = build_core_config(config, ServerOptions(dev=True, dev_kv_v1=True), "hvs.root")
     assert (told.dev_kv_version, told.dev_root_token) == ("1", "hvs.root")
     assert "hvs.root" not in repr(told)

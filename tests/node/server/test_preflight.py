@@ -10,7 +10,7 @@ from support.server import BINARY, PRODUCTION_CONFIGURATION, START_SECONDS_MAX, 
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis.machine import look_at_limits
+from strongroom_node.server.diagnosis.machine import check_limits
 from strongroom_node.server.preflight import check_cluster_prerequisites
 
 
@@ -38,4 +38,4 @@ def test_missing_memory_files_stop_the_start_and_fail_diagnose(monkeypatch):
     config = ServerConfig(listeners=(ListenerConfig(cluster_address="127.0.0.1:0"),), disable_mlock=True)
     with pytest.raises(ConfigInvalid, match="no memfd_create"):
         check_cluster_prerequisites(config)
-    assert any(each.status == "failure" and "no memfd_create" in each.text for each in look_at_limits(config))
+    assert any(each.status == "failure" and "no memfd_create" in each.text for each in check_limits(config))

@@ -4,7 +4,7 @@ import pytest
 from support.ceremonies import CeremonyHarness
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.server.seals import SealReloader, make_seals
+from strongroom_node.server.seals import SealReloader, create_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 
@@ -14,7 +14,7 @@ OLD = SealConfig("static", disabled=True, settings={"current_key_id": "old", "cu
 
 async def test_the_calls_of_the_one_that_is_used_are_counted():
     metrics = Metrics()
-    seal, old = make_seals((STATIC,), metrics)
+    seal, old = create_seals((STATIC,), metrics)
     assert (seal.kind, old) == ("static", None)
     await seal.wrap(b"x")
     assert "vault_seal_encrypt 1\n" in metrics.render("prometheus").body.decode()
@@ -22,23 +22,23 @@ async def test_the_calls_of_the_one_that_is_used_are_counted():
 
 def test_a_disabled_one_is_the_one_to_leave():
     for stanzas in ((STATIC, OLD), (OLD, STATIC)):
-        seal, old = make_seals(stanzas, Metrics())
+        seal, old = create_seals(stanzas, Metrics())
         assert ("'k'" in repr(seal), "'old'" in repr(old)) == (True, True)
 
 
 def test_shamir_is_used_if_nothing_else_is_said():
     for stanzas in ((), (SealConfig(),)):
-        assert [seal and seal.kind for seal in make_seals(stanzas, Metrics())] == ["shamir", None]
-    assert [seal.kind for seal in make_seals((OLD,), Metrics())] == ["shamir", "static"]
+        assert [seal and seal.kind for seal in create_seals(stanzas, Metrics())] == ["shamir", None]
+    assert [seal.kind for seal in create_seals((OLD,), Metrics())] == ["shamir", "static"]
 
 
 def test_a_disabled_one_must_be_right_too():
     with pytest.raises(SealConfigInvalid, match="current_key_id is required"):
-        make_seals((STATIC, SealConfig("static", disabled=True)), Metrics())
+        create_seals((STATIC, SealConfig("static", disabled=True)), Metrics())
 
 
 async def test_a_reload_stages_only_a_valid_seal_that_differs():
-    keeper = CeremonyHarness(seal=make_seals((STATIC,), Metrics())[0]).keeper
+    keeper = CeremonyHarness(seal=create_seals((STATIC,), Metrics())[0]).keeper
     reloader = SealReloader((STATIC,), keeper, Metrics())
     new = SealConfig("static", settings={"current_key_id": "new", "current_key": "33" * 32})
     assert reloader.reload((STATIC, OLD))

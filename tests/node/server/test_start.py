@@ -17,7 +17,7 @@ from support.fake_consul import FakeConsul
 from support.fake_vault import running_fake
 from support.server import clean_environment
 
-from strongroom_node.server.start import start_unless_ended
+from strongroom_node.server.start import start_unless_stopped
 
 SECONDS_MAX = 120
 
@@ -237,18 +237,18 @@ class Starting:
 async def test_a_start_that_waits_can_be_given_up():
     node = Starting()
     asyncio.get_running_loop().call_soon(node.ended.set)
-    assert await start_unless_ended(node) is None
+    assert await start_unless_stopped(node) is None
     assert node.was_cancelled
 
 
 async def test_a_start_that_succeeds_or_fails_says_so():
     node = Starting()
     node.answer.set_result("share")
-    assert await start_unless_ended(node) == "share"
+    assert await start_unless_stopped(node) == "share"
     failing = Starting()
     failing.answer.set_exception(OSError("no port"))
     with pytest.raises(OSError, match="no port"):
-        await start_unless_ended(failing)
+        await start_unless_stopped(failing)
 
 
 HANGUP_WHILE_STARTING = """

@@ -12,7 +12,7 @@ from support.postgres import running_postgres
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.storages.postgresql import _advertised, require_own
+from strongroom_node.storages.postgresql import _advertised, create_private_directory
 
 
 def shows_backup(cluster: Cluster, node: Node) -> bool:
@@ -126,14 +126,14 @@ def test_a_container_configured_by_one_variable(tmp_path):
 
 def test_a_folder_that_another_user_may_have_made_is_refused(tmp_path):
     own, open_to_all, link = (tmp_path / name for name in ("own", "open", "link"))
-    require_own(own)
+    create_private_directory(own)
     assert own.stat().st_mode & 0o777 == 0o700
     open_to_all.mkdir()
     open_to_all.chmod(0o777)
     link.symlink_to(own)
     for folder in (open_to_all, link):
         with pytest.raises(ConfigInvalid, match="name a folder with `path`"):
-            require_own(folder)
+            create_private_directory(folder)
 
 
 def test_an_api_address_that_is_no_url_is_named():

@@ -5,12 +5,12 @@ import json
 import pytest
 from support.server import free_port
 
-from strongroom_cluster.forwarding.outcome import refuse
+from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.server.membership import VOTER_FILE
 from strongroom_node.server.plan import read_plan
-from strongroom_node.storages.registry import Surroundings, find_storage
+from strongroom_node.storages.registry import StorageContext, find_storage
 
 
 def opened(tmp_path, node_id):
@@ -24,7 +24,9 @@ def opened(tmp_path, node_id):
         """
     )
     config = read_plan(ServerOptions(config_paths=(str(file),)), {}).config
-    return find_storage("raft").open(Surroundings(config, tmp_path / "data", lambda _error: None, refuse)).store
+    return (
+        find_storage("raft").open(StorageContext(config, tmp_path / "data", lambda _error: None, reject_request)).store
+    )
 
 
 async def test_the_data_of_a_node_is_not_opened_under_another_name(tmp_path):

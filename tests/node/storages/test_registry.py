@@ -6,16 +6,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongroom_cluster.forwarding.outcome import ForwardRefused
+from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.store import open_store
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.cluster.interface import Alone
-from strongroom_node.server.node import Node
-from strongroom_node.server.plan import log_settings, read_plan
+from strongroom_node.server.node import ServerNode
+from strongroom_node.server.plan import build_log_settings, read_plan
 from strongroom_node.storages import registry
-from strongroom_node.storages.registry import Opened, StorageType, Surroundings, find_storage
-from strongroom_node.telemetry.log import Log
+from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType, find_storage
+from strongroom_node.telemetry.log import ServerLog
 
 LISTENER = 'listener "tcp" { address = "127.0.0.1:0" cluster_address = "127.0.0.1:0" tls_disable = true }\n'
 COMMON = LISTENER + 'disable_mlock = true\ncluster_addr = "https://127.0.0.1:8201"\nworkers = 0\n'
@@ -28,7 +28,7 @@ def planned(tmp_path, storage):
 
 
 async def refuse(_forwarded):
-    raise ForwardRefused("not here")
+    raise ForwardRejected("not here")
 
 
 @pytest.mark.parametrize("kind", registry.BUILTIN)
@@ -38,7 +38,7 @@ async def test_a_storage_opens_by_its_stanza(tmp_path, kind, postgres):
     if kind == "postgresql":
         place += f'\n connection_url = "{postgres.url}"\n table = "by_its_stanza"'
     config = planned(tmp_path, f'storage "{kind}" {{ {place} }}').config
-    store = find_storage(kind).open(Surroundings(config, folder, lambda _error: None, refuse)).store
+    store = find_storage(kind).open(StorageContext(config, folder, lambda _error: None, refuse)).store
     await store.start()
     assert store.barrier.is_sealed
     assert not store.barrier.keyring.is_initialized
@@ -51,13 +51,13 @@ async def test_another_storage_is_a_module_and_a_line(tmp_path, monkeypatch):
 
     def open_own(given):
         opened.append(given.config.storage.settings["table"])
-        return Opened(open_store(given.folder, on_failure=given.on_failure), Alone)
+        return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), Alone)
 
     monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_own)))
     monkeypatch.setitem(registry.BUILTIN, "own", "own_storage")
     plan = planned(tmp_path, 'storage "own" { table = "secrets" }')
-    log = Log(log_settings(plan.config), io.StringIO())
-    node = Node(ServerOptions(), plan, log, "")
+    log = ServerLog(build_log_settings(plan.config), io.StringIO())
+    node = ServerNode(ServerOptions(), plan, log, "")
     try:
         await node.start()
         made = await node.core.keeper.init(InitBody(secret_shares=1, secret_threshold=1))

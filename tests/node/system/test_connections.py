@@ -10,7 +10,7 @@ from support.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.telemetry.usage import Usage, cheap_readings
+from strongroom_node.telemetry.usage import UsageCollector, collect_cheap_readings
 from strongroom_storage.errors import FrameInvalid
 
 
@@ -46,7 +46,7 @@ def gauges(readings):
 async def counted(node):
     """What is counted from time to time: there may be a million leases."""
     metrics = Metrics()
-    await Usage(node.core, metrics).count()
+    await UsageCollector(node.core, metrics).count()
     return gauges(metrics.usage)
 
 
@@ -61,13 +61,13 @@ async def test_a_system_is_shown_before_it_was_asked(node):
         "requests_waiting": 0,
         "leases_waiting": 0,
     }
-    assert not gauges(cheap_readings(node.core))
+    assert not gauges(collect_cheap_readings(node.core))
 
 
 async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
     await node.ask("read", "accounts/creds/dev")
     assert (await shown(node))["state"] == "ok"
-    assert gauges(cheap_readings(node.core)) == {"up": 1}
+    assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
     assert await counted(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
@@ -76,7 +76,7 @@ async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
     assert (found["state"], found["leases_waiting"]) == ("away", 1)
     assert found["since"] == "2023-11-14T22:13:30Z"
     assert found["next_try"] == "2023-11-14T22:13:31Z"
-    assert gauges(cheap_readings(node.core)) == {"up": 0}
+    assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
     assert await counted(node) == {"held_leases": 1}
     await node.refusal("read", "accounts/creds/dev")
     await server.open()
@@ -90,7 +90,7 @@ async def test_a_system_that_refuses_the_engine_is_told_from_one_that_is_away(no
     assert isinstance(await node.refusal("read", "accounts/creds/dev"), SystemRejected)
     found = await shown(node)
     assert (found["state"], found["error"]) == ("refused", "wrong key")
-    assert gauges(cheap_readings(node.core)) == {"up": 0}
+    assert gauges(collect_cheap_readings(node.core)) == {"up": 0}
 
 
 async def test_what_was_known_ends_with_the_mount(node):
@@ -115,5 +115,5 @@ async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
     await node.ask("update", "sys/mounts/a/tune", description="made anew")
     await node.ask("read", "accounts/creds/dev")
     assert (await shown(node))["mount"] == "accounts/"
-    assert gauges(cheap_readings(node.core)) == {"up": 1}
+    assert gauges(collect_cheap_readings(node.core)) == {"up": 1}
     assert await counted(node) == {"held_leases": 0}

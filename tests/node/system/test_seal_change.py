@@ -5,7 +5,7 @@ from support.ceremonies import STATIC
 from support.node import running_node
 
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ async def test_the_new_seal_comes_only_from_the_configuration():
     async with running_node() as node:
         error = await node.refusal("update", "sys/seal-change/init", type="static", **STATIC)
         assert "no new seal is staged" in str(error)
-        node.core.keeper.stage_seal(make_seal("static", STATIC))
+        node.core.keeper.stage_seal(create_seal("static", STATIC))
         await node.policy("change", 'path "sys/seal-change/*" { capabilities = ["read", "update", "delete", "sudo"] }')
         token = await node.token("change")
         status = (await node.ask("update", "sys/seal-change/init", token)).data

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongroom_cluster.raft.stats import Traffic
+from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.core.cluster.interface import Alone
-from strongroom_node.telemetry.consensus import watch_consensus
+from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import DECLARED, Metrics
 
 ROOT_KEY = bytes(range(32))
@@ -51,9 +51,9 @@ def shown(metrics: Metrics) -> dict[str, float]:
 
 async def test_everything_that_is_declared_is_shown(node) -> None:
     metrics = Metrics()
-    watch_consensus(node, lambda: node.is_active, metrics)
+    register_raft_metrics(node, lambda: node.is_active, metrics)
     await node.store.log.change_members(lambda members: members.with_learner("n1", "127.0.0.1:2"))
-    node.store.log.stats.traffic["n1"] = Traffic()
+    node.store.log.stats.traffic["n1"] = PeerTraffic()
     families = {family.name.removeprefix("vault."): family for family in metrics.families()}
     declared = {one.name: one for one in DECLARED if one.name.startswith(PREFIXES)}
     declared.pop("raft_storage.stats.applied_index")  # a node without a cluster has it, too
@@ -65,7 +65,7 @@ async def test_everything_that_is_declared_is_shown(node) -> None:
 
 async def test_numbers_are_those_of_the_store(node) -> None:
     metrics = Metrics()
-    watch_consensus(node, lambda: node.is_active, metrics)
+    register_raft_metrics(node, lambda: node.is_active, metrics)
     stats = node.store.log.stats
     before = shown(metrics)
     stats.sync_seconds.observe(0.25)

@@ -3,24 +3,32 @@ import math
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from strongroom_node.telemetry.exposition import Family, Point, flat_name, json_summary, prometheus_text
-from strongroom_node.telemetry.series import Interval
+from strongroom_node.telemetry.exposition import (
+    MetricFamily,
+    MetricPoint,
+    render_json_summary,
+    render_prometheus,
+    to_prometheus_name,
+)
+from strongroom_node.telemetry.series import IntervalStats
 
 NASTY = 'a"b\\c\nd'
 FAMILIES = [
-    Family("vault.core.unsealed", "gauge", "open", [Point((("cluster", NASTY),), 1.0)]),
-    Family("vault.token.creation", "counter", "made", [Point((), 3.0, interval=Interval(2, 2.0, 1.0, 1.0))]),
-    Family(
+    MetricFamily("vault.core.unsealed", "gauge", "open", [MetricPoint((("cluster", NASTY),), 1.0)]),
+    MetricFamily(
+        "vault.token.creation", "counter", "made", [MetricPoint((), 3.0, interval=IntervalStats(2, 2.0, 1.0, 1.0))]
+    ),
+    MetricFamily(
         "vault.core.handle_request",
         "summary",
         "line\nbreak",
-        [Point((), 6.5, 3, (1.0, math.nan, 3.0), Interval(3, 6.5, 1.0, 3.0, 0.5))],
+        [MetricPoint((), 6.5, 3, (1.0, math.nan, 3.0), IntervalStats(3, 6.5, 1.0, 3.0, 0.5))],
     ),
 ]
 
 
 def test_prometheus_reads_the_text():
-    text = prometheus_text(FAMILIES)
+    text = render_prometheus(FAMILIES)
     parsed = {family.name: family for family in text_string_to_metric_families(text)}
     assert parsed["vault_core_unsealed"].samples[0].labels == {"cluster": NASTY}
     assert parsed["vault_core_handle_request"].type == "summary"
@@ -32,12 +40,12 @@ def test_prometheus_reads_the_text():
 
 
 def test_names_are_flat():
-    assert flat_name("vault.route.read.auth-token-") == "vault_route_read_auth_token_"
-    assert flat_name("1.kv/ü") == "_1_kv__"
+    assert to_prometheus_name("vault.route.read.auth-token-") == "vault_route_read_auth_token_"
+    assert to_prometheus_name("1.kv/ü") == "_1_kv__"
 
 
 def test_the_summary_has_vaults_shape():
-    body = json.loads(json_summary(FAMILIES, 1_700_000_007.5))
+    body = json.loads(render_json_summary(FAMILIES, 1_700_000_007.5))
     assert list(body) == ["Timestamp", "Gauges", "Points", "Counters", "Samples"]
     assert body["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
     assert body["Gauges"] == [{"Name": "vault.core.unsealed", "Value": 1, "Labels": {"cluster": NASTY}}]
@@ -57,5 +65,7 @@ def test_the_summary_has_vaults_shape():
 
 
 def test_numbers_that_json_lacks_are_null():
-    body = json_summary([Family("x", "gauge", "", [Point((), math.nan), Point((), math.inf)])], 0.0)
+    body = render_json_summary(
+        [MetricFamily("x", "gauge", "", [MetricPoint((), math.nan), MetricPoint((), math.inf)])], 0.0
+    )
     assert [gauge["Value"] for gauge in json.loads(body)["Gauges"]] == [None, None]

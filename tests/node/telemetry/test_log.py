@@ -5,7 +5,7 @@ import logging
 import pytest
 import structlog
 
-from strongroom_node.telemetry.log import LEVELS, NAMES, Log, LogSettings, logger_name
+from strongroom_node.telemetry.log import LEVELS, NAMES, LogSettings, ServerLog, get_display_name
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def stream():
 def log(stream):
     handlers = list(logging.getLogger().handlers)
     level = logging.getLogger().level
-    made = Log(LogSettings(), stream, lambda: 1_700_000_000.0)
+    made = ServerLog(LogSettings(), stream, lambda: 1_700_000_000.0)
     made.install()
     yield made
     made.uninstall()
@@ -42,7 +42,7 @@ def test_messages_come_out_under_their_logger(log, stream):
     ],
 )
 def test_names_are_short(given, shown):
-    assert logger_name(given) == shown
+    assert get_display_name(given) == shown
 
 
 def test_all_levels_exist_and_those_below_are_dropped(log, stream):
@@ -112,7 +112,7 @@ def test_libraries_are_heard(log, stream):
 
 
 def test_the_file_gets_the_same_lines(tmp_path, stream):
-    log = Log(LogSettings(format="json", file=f"{tmp_path}/"), stream)
+    log = ServerLog(LogSettings(format="json", file=f"{tmp_path}/"), stream)
     log.write("info", "core", "hello", {})
     log.close()
     assert (tmp_path / "vault.log").read_text() == stream.getvalue()
@@ -124,7 +124,7 @@ def test_a_reader_that_went_away_stops_nothing():
         def write(self, _text):
             raise BrokenPipeError
 
-    Log(LogSettings(), Gone()).write("error", "core", "nobody hears", {})
+    ServerLog(LogSettings(), Gone()).write("error", "core", "nobody hears", {})
 
 
 def test_a_tap_hears_until_it_is_closed(log):

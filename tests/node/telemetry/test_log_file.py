@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.telemetry.log_file import LogFile, log_path
+from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 
 
 class Clock:
@@ -27,7 +27,7 @@ def old_files(folder):
     [("/l/vault.log", "/l/vault.log"), ("/l/", "/l/vault.log"), ("/l/node", "/l/node.log"), ("/l/a.txt", "/l/a.txt")],
 )
 def test_where_the_file_is(given, path):
-    assert log_path(given) == Path(path)
+    assert resolve_log_path(given) == Path(path)
 
 
 def test_only_the_owner_may_read_it(tmp_path, clock):

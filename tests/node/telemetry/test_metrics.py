@@ -8,7 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from support.node import running_node
 
 from strongroom_node.telemetry.declared import DECLARED
-from strongroom_node.telemetry.metrics import Metrics, MetricsSettings, Reading, ttl_bucket
+from strongroom_node.telemetry.metrics import MetricReading, Metrics, MetricsSettings, choose_ttl_bucket
 
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"
 
@@ -92,7 +92,7 @@ def test_mounts_that_are_gone_leave_room_for_others():
 
 def test_the_cluster_is_a_label_where_vault_has_it():
     metrics = Metrics(cluster=lambda: "one")
-    metrics.readings.append(lambda: [Reading("core.unsealed", 1.0), Reading("core.locked_users", 0.0)])
+    metrics.readings.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
     metrics.token_created("token", "auth/token/", 60, "service")
     text = scraped(metrics)
     assert 'vault_core_unsealed{cluster="one"} 1\n' in text
@@ -125,7 +125,7 @@ def test_other_formats_are_refused_in_plain_text(settings, wanted, text):
 
 
 def in_flight():
-    return [Reading("core.in_flight_requests", 0.0)]
+    return [MetricReading("core.in_flight_requests", 0.0)]
 
 
 def test_names_can_be_filtered_prefixed_and_marked_with_the_host():
@@ -148,7 +148,7 @@ def test_names_can_be_filtered_prefixed_and_marked_with_the_host():
     ("seconds", "label"), [(0, "1m"), (60, "1m"), (61, "10m"), (86_400, "1d"), (2_592_000, "30d"), (1e9, "+Inf")]
 )
 def test_lifetimes_fall_into_vaults_buckets(seconds, label):
-    assert ttl_bucket(seconds) == label
+    assert choose_ttl_bucket(seconds) == label
 
 
 def test_a_request_is_cheap_to_count():

@@ -7,19 +7,19 @@ import threading
 import pytest
 
 from strongroom_node.telemetry import monitor
-from strongroom_node.telemetry.log import Log, LogSettings
-from strongroom_node.telemetry.log_format import standard_line
-from strongroom_node.telemetry.monitor import Following
+from strongroom_node.telemetry.log import LogSettings, ServerLog
+from strongroom_node.telemetry.log_format import format_standard_line
+from strongroom_node.telemetry.monitor import LogStream
 
 
 @pytest.fixture
 def log():
-    return Log(LogSettings(level="warn"), io.StringIO(), lambda: 0.0)
+    return ServerLog(LogSettings(level="warn"), io.StringIO(), lambda: 0.0)
 
 
 async def test_lines_come_from_any_thread_until_the_reader_leaves(log):
     changes = []
-    stream = Following(log, "debug", standard_line, lambda: changes.append(log.number_of_any))
+    stream = LogStream(log, "debug", format_standard_line, lambda: changes.append(log.number_of_any))
     pieces = aiter(stream)
     log.write("error", "core", "before", {})
     assert await anext(pieces) == b""
@@ -35,7 +35,7 @@ async def test_lines_come_from_any_thread_until_the_reader_leaves(log):
 
 async def test_silence_is_an_empty_piece(log, monkeypatch):
     monkeypatch.setattr(monitor, "SILENCE_SECONDS", 0.0)
-    stream = Following(log, "info", standard_line, lambda: None)
+    stream = LogStream(log, "info", format_standard_line, lambda: None)
     pieces = aiter(stream)
     assert [await anext(pieces), await anext(pieces)] == [b"", b""]
     stream.close()
@@ -44,7 +44,7 @@ async def test_silence_is_an_empty_piece(log, monkeypatch):
 @pytest.mark.parametrize("turns", range(4))
 async def test_a_reader_is_sent_away_also_amid_a_line(log, turns):
     async def read():
-        async for _ in Following(log, "info", standard_line, lambda: None):
+        async for _ in LogStream(log, "info", format_standard_line, lambda: None):
             pass
 
     reading = asyncio.create_task(read())
@@ -60,7 +60,7 @@ async def test_a_reader_is_sent_away_also_amid_a_line(log, turns):
 
 async def test_a_slow_reader_loses_lines_and_learns_how_many(log, monkeypatch):
     monkeypatch.setattr(monitor, "LINES_MAX", 2)
-    stream = Following(log, "info", standard_line, lambda: None)
+    stream = LogStream(log, "info", format_standard_line, lambda: None)
     pieces = aiter(stream)
     await anext(pieces)
     for number in range(5):

@@ -5,9 +5,9 @@ import gzip
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.telemetry.pprof import Place, Profile, as_pprof, as_text
+from strongroom_node.telemetry.pprof import Profile, StackFrame, encode_pprof, format_text
 
-PLACES = st.builds(Place, st.text(max_size=5), st.text(max_size=5), st.integers(0, 1 << 40))
+PLACES = st.builds(StackFrame, st.text(max_size=5), st.text(max_size=5), st.integers(0, 1 << 40))
 STACKS = st.dictionaries(
     st.lists(PLACES, min_size=1, max_size=4).map(tuple), st.tuples(st.integers(0, 1 << 62), st.integers(0, 1 << 62))
 )
@@ -46,7 +46,7 @@ def packed(data):
 @given(STACKS)
 def test_what_is_written_is_what_the_format_says(stacks):
     profile = Profile((("samples", "count"), ("cpu", "nanoseconds")), stacks, 10_000_000, 5)
-    message = fields(gzip.decompress(as_pprof(profile, 77)))
+    message = fields(gzip.decompress(encode_pprof(profile, 77)))
     texts = [value.decode() for number, value in message if number == 6]
     assert texts[0] == ""
     functions = {dict(fields(value))[1]: dict(fields(value)) for number, value in message if number == 5}
@@ -56,7 +56,7 @@ def test_what_is_written_is_what_the_format_says(stacks):
             entry = dict(fields(value))
             line = dict(fields(entry[4]))
             function = functions[line[1]]
-            places[entry[1]] = Place(texts[function[2]], texts[function[4]], line[2])
+            places[entry[1]] = StackFrame(texts[function[2]], texts[function[4]], line[2])
     samples = [dict(fields(value)) for number, value in message if number == 2]
     assert {tuple(places[n] for n in packed(s[1])): tuple(packed(s[2])) for s in samples} == stacks
     kinds = [dict(fields(value)) for number, value in message if number == 1]
@@ -65,6 +65,6 @@ def test_what_is_written_is_what_the_format_says(stacks):
 
 
 def test_people_see_the_most_costly_first():
-    rare, often = (Place("f", "a.py", 3),), (Place("g"), Place("main", "b.py", 1))
-    text = as_text(Profile((("samples", "count"), ("cpu", "nanoseconds")), {rare: (9, 10), often: (2, 20)}))
+    rare, often = (StackFrame("f", "a.py", 3),), (StackFrame("g"), StackFrame("main", "b.py", 1))
+    text = format_text(Profile((("samples", "count"), ("cpu", "nanoseconds")), {rare: (9, 10), often: (2, 20)}))
     assert text == "samples/count cpu/nanoseconds\n\n2 20\n    g\n    main  b.py:1\n\n9 10\n    f  a.py:3\n"

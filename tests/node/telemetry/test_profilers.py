@@ -27,8 +27,8 @@ async def test_waiting_tasks_and_threads_are_there():
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(outer()) for _ in range(3)]
         await asyncio.sleep(0)
-        found = profilers.running_stacks()
-        threads = profilers.thread_stacks()
+        found = profilers.profile_tasks_and_threads()
+        threads = profilers.profile_threads()
         for task in tasks:
             task.cancel()
     released.set()
@@ -44,7 +44,7 @@ def test_objects_are_counted_by_type():
         """Only here."""
 
     kept = [Odd() for _ in range(50_000)]
-    found = {stack[0].function: values for stack, values in profilers.objects().stacks.items()}
+    found = {stack[0].function: values for stack, values in profilers.profile_heap().stacks.items()}
     count, size = next(values for name, values in found.items() if name.endswith("Odd"))
     assert count == len(kept)
     assert size > count
@@ -59,7 +59,7 @@ def test_who_uses_the_processor_is_seen():
 
     thread = threading.Thread(target=spin)
     thread.start()
-    profile = profilers.processor_use(0.3, threading.Event())
+    profile = profilers.profile_cpu(0.3, threading.Event())
     ends.set()
     thread.join()
     spinning = [values for stack, values in profile.stacks.items() if any(p.function.endswith("spin") for p in stack)]

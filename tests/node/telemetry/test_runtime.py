@@ -1,10 +1,10 @@
 import gc
 
-from strongroom_node.telemetry.runtime import Runtime
+from strongroom_node.telemetry.runtime import RuntimeMetrics
 
 
 def test_the_process_tells_its_size_and_what_collecting_took():
-    runtime = Runtime()
+    runtime = RuntimeMetrics()
     runtime.start()
     try:
         before = {reading.name: reading.value for reading in runtime.readings()}
@@ -21,4 +21,4 @@ def test_the_process_tells_its_size_and_what_collecting_took():
 
 
 async def test_tasks_are_counted_inside_a_loop():
-    assert {reading.name: reading.value for reading in Runtime().readings()}["runtime.num_goroutines"] >= 2
+    assert {reading.name: reading.value for reading in RuntimeMetrics().readings()}["runtime.num_goroutines"] >= 2

@@ -4,21 +4,21 @@ import timeit
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.stats import Ring
-from strongroom_node.telemetry.series import RING, Counter, Many, Summary, WatchedCounter, WatchedSummary
+from strongroom_cluster.stats import ObservationRing
+from strongroom_node.telemetry.series import RING_SIZE, BoundedSeries, Counter, Summary, WatchedCounter, WatchedSummary
 
 
 def test_a_summary_counts_everything_and_remembers_the_newest():
     summary = Summary()
-    for number in range(RING * 3):
+    for number in range(RING_SIZE * 3):
         summary.observe(number)
-    assert summary.count == RING * 3
-    assert summary.total == sum(range(RING * 3))
+    assert summary.count == RING_SIZE * 3
+    assert summary.total == sum(range(RING_SIZE * 3))
     median, high, highest = summary.quantiles()
-    assert RING * 2 <= median < high < highest < RING * 3
+    assert RING_SIZE * 2 <= median < high < highest < RING_SIZE * 3
 
 
-@given(st.lists(st.floats(0, 1e6), min_size=1, max_size=RING))
+@given(st.lists(st.floats(0, 1e6), min_size=1, max_size=RING_SIZE))
 def test_quantiles_are_those_of_the_sorted_list(values):
     summary = Summary()
     for value in values:
@@ -64,7 +64,7 @@ def test_a_counter_knows_its_interval():
 
 
 def test_what_is_counted_elsewhere_reads_like_what_is_counted_here():
-    elsewhere, here = Ring(), Summary()
+    elsewhere, here = ObservationRing(), Summary()
     watched = WatchedSummary(elsewhere, 1000.0)
     number = [0.0]
     counted, counter = WatchedCounter(lambda: number[0]), Counter()
@@ -86,7 +86,7 @@ def test_what_is_counted_elsewhere_reads_like_what_is_counted_here():
 
 
 def test_series_of_made_up_keys_are_bounded():
-    many = Many(Counter, 10)
+    many = BoundedSeries(Counter, 10)
     for number in range(1000):
         many.get(number)
     assert len(many.kept) == 10

@@ -6,7 +6,7 @@ from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import make_development
 from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
-from strongroom_node.telemetry.usage import LeaseEnds, Usage, cheap_readings
+from strongroom_node.telemetry.usage import LeaseExpiryHistogram, UsageCollector, collect_cheap_readings
 from strongroom_storage.seal.errors import SealUnavailable
 
 
@@ -20,7 +20,7 @@ async def test_everything_is_counted():
             await node.token("default", ttl="1h")
         await node.ask("update", "identity/entity", name="bob")
         metrics = Metrics(MetricsSettings())
-        await Usage(node.core, metrics).count()
+        await UsageCollector(node.core, metrics).count()
         found = {reading.name: reading.value for reading in metrics.usage}
         assert found["token.count"] == 4
         assert found["expire.num_leases"] >= 3
@@ -31,36 +31,36 @@ async def test_everything_is_counted():
 
 async def test_cheap_readings_tell_the_state_without_a_scan():
     async with running_node() as node:
-        found = by_name(cheap_readings(node.core))
+        found = by_name(collect_cheap_readings(node.core))
         assert found["core.unsealed", ()] == 1
         assert found["core.mount_table.num_entries", (("local", "true"), ("type", "logical"))] == 1
         assert found["core.mount_table.num_entries", (("local", "false"), ("type", "auth"))] == 1
         assert found["raft_storage.stats.applied_index", ()] > 0
         assert found["barrier.estimated_encryptions", (("term", "1"),)] > 0
         await node.core.keeper.seal()
-        sealed = by_name(cheap_readings(node.core))
+        sealed = by_name(collect_cheap_readings(node.core))
         assert sealed["core.unsealed", ()] == 0
         assert all("mount_table" not in name for name, _ in sealed)
 
 
 async def test_only_a_seal_that_opens_by_itself_can_be_unreachable():
     async with running_node() as node:
-        assert ("seal.unreachable.time", ()) not in by_name(cheap_readings(node.core))
+        assert ("seal.unreachable.time", ()) not in by_name(collect_cheap_readings(node.core))
     service = FakeKMS()
     core = create_core(open_store(None), service.seal(), CoreConfig(dev_root_token="root"))
     await core.start()
     await make_development(core.keeper, core.parts)
-    assert by_name(cheap_readings(core))["seal.unreachable.time", ()] == 0
+    assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
     service.failure = SealUnavailable("gone")
     await core.keeper.watch.look()
-    assert by_name(cheap_readings(core))["seal.unreachable.time", ()] > 0
+    assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] > 0
     await core.stop()
 
 
 async def test_a_seal_while_counting_keeps_what_was_known():
     async with running_node() as node:
         metrics = Metrics()
-        usage = Usage(node.core, metrics)
+        usage = UsageCollector(node.core, metrics)
         await usage.count()
         known = metrics.usage
         await node.core.keeper.seal()
@@ -69,7 +69,7 @@ async def test_a_seal_while_counting_keeps_what_was_known():
 
 
 def test_leases_fall_into_the_hour_in_which_they_end():
-    ends = LeaseEnds(lambda: START, 3600.0, 2)
+    ends = LeaseExpiryHistogram(lambda: START, 3600.0, 2)
     due = [START - 100_000, START + 1, START + 3600, START + 7200, START + 1e7]
     ends.add(f"{int(at * 1000):016x}/lease" for at in due)
     assert [(reading.labels[0][1], reading.value) for reading in ends.readings()] == [

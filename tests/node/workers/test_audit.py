@@ -2,7 +2,7 @@
 
 from msgspec import msgpack
 
-from strongroom_node.workers.audit import MESSAGE_BYTES, SentRecords
+from strongroom_node.workers.audit import MESSAGE_BYTES, AuditForwarder
 
 
 async def test_many_large_records_take_several_messages() -> None:
@@ -14,5 +14,5 @@ async def test_many_large_records_take_several_messages() -> None:
 
     sizes = (10, MESSAGE_BYTES // 2, MESSAGE_BYTES, MESSAGE_BYTES + 1, 10, 10)
     records = [(str(number), bytes(size)) for number, size in enumerate(sizes)]
-    await SentRecords(send).record(records)
+    await AuditForwarder(send).record(records)
     assert [[device for device, _ in part] for part in sent] == [["0", "1"], ["2"], ["3"], ["4", "5"]]

@@ -11,15 +11,15 @@ from msgspec import msgpack
 
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.http.settings import CORSSettings, ForwardedFor, ListenerSettings, ProxyProtocol, TLSSettings
-from strongroom_node.workers.channel import Channel, pair
+from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.messages import (
-    Orders,
-    Settings,
-    connection,
-    listener_of,
-    read_connection,
-    told_core,
-    told_listener,
+    StartupSettings,
+    WorkerSettings,
+    decode_connection,
+    deserialize_listener,
+    encode_connection,
+    serialize_core_config,
+    serialize_listener,
 )
 
 LISTENER = ListenerSettings(
@@ -38,31 +38,35 @@ LISTENER = ListenerSettings(
 def test_settings_arrive_as_they_are() -> None:
     proxied = replace(LISTENER, proxy_protocol=ProxyProtocol("use_always"))
     core = CoreConfig(dev_root_token="hvs.secret", user_lockout={"all": {"lockout_threshold": 3}}, sanitized={"a": 1})
-    orders = Orders(
-        b"key", "/store", told_core(core), Settings([told_listener(s) for s in (proxied, ListenerSettings())], 20), True
+    orders = StartupSettings(
+        b"key",
+        "/store",
+        serialize_core_config(core),
+        WorkerSettings([serialize_listener(s) for s in (proxied, ListenerSettings())], 20),
+        True,
     )
     sent = msgpack.encode(orders)
     assert b"hvs.secret" not in sent
     assert "key" not in repr(orders)
-    read = msgpack.decode(sent, type=Orders)
+    read = msgpack.decode(sent, type=StartupSettings)
     assert read.core == CoreConfig(user_lockout=core.user_lockout)
-    assert [listener_of(told) for told in read.settings.listeners] == [LISTENER, ListenerSettings()]
+    assert [deserialize_listener(told) for told in read.settings.listeners] == [LISTENER, ListenerSettings()]
     assert ListenerSettings() != LISTENER
-    assert {field.name for field in fields(ListenerSettings)} == {*told_listener(LISTENER)}
+    assert {field.name for field in fields(ListenerSettings)} == {*serialize_listener(LISTENER)}
 
 
 @pytest.mark.parametrize("peer", [("", 0), ("10.1.2.3", 65535), ("fe80::1%eth0", 1)])
 async def test_a_connection_is_handed_over_with_who_it_is_from(peer: tuple[str, int]) -> None:
-    ours, theirs = pair(socket.SOCK_SEQPACKET)
+    ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
     client, other = socket.socketpair()
     arrived: asyncio.Future[tuple[bytes, socket.socket | None]] = asyncio.get_running_loop().create_future()
     ended = asyncio.Event()
     sender = Channel(ours, lambda *_: None, lambda: None)
     receiver = Channel(theirs, lambda message, handed: arrived.set_result((message, handed)), ended.set)
-    assert sender.send(connection(3, peer), client)
+    assert sender.send(encode_connection(3, peer), client)
     client.close()
     message, handed = await arrived
-    assert read_connection(message) == (3, peer)
+    assert decode_connection(message) == (3, peer)
     assert handed is not None
     assert not handed.getblocking()
     with handed, other:

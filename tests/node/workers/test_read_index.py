@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from strongroom_cluster.errors import ProposalRefused
-from strongroom_node.workers.read_index import Questions
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_node.workers.read_index import WorkerReadIndex
 
 
 async def test_who_comes_while_a_question_is_on_its_way_shares_the_next() -> None:
@@ -15,7 +15,7 @@ async def test_who_comes_while_a_question_is_on_its_way_shares_the_next() -> Non
         sent.append(1)
         return True
 
-    questions = Questions(send)
+    questions = WorkerReadIndex(send)
     first = [asyncio.ensure_future(questions.ask()) for _ in range(3)]
     await asyncio.sleep(0)
     await asyncio.sleep(0)
@@ -28,16 +28,16 @@ async def test_who_comes_while_a_question_is_on_its_way_shares_the_next() -> Non
     assert len(sent) == 2
     assert not later[1].done()
     questions.answered(-1)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await later[1]
     assert len(sent) == 2
 
 
 async def test_a_question_that_does_not_get_through_keeps_nobody_waiting() -> None:
     ways = iter([False, True])
-    questions = Questions(lambda: next(ways))
+    questions = WorkerReadIndex(lambda: next(ways))
     async with asyncio.timeout(60):
-        with pytest.raises(ProposalRefused):
+        with pytest.raises(ProposalRejected):
             await questions.ask()
         asked = asyncio.ensure_future(questions.ask())
         await asyncio.sleep(0)

@@ -13,7 +13,7 @@ from support.kv_cluster import KVCluster
 from support.server import free_port
 from support.working import only_workers, workers
 
-from strongroom_node.server.development import make_certificates
+from strongroom_node.server.development import generate_certificates
 
 LISTENERS = """
 listener "tcp" {{
@@ -40,7 +40,7 @@ def ports() -> dict[str, int]:
 def nodes(tmp_path_factory: pytest.TempPathFactory, ports: dict[str, int]) -> Iterator[KVCluster]:
     """Two nodes; the first has all kinds of listeners."""
     folder = tmp_path_factory.mktemp("s")
-    make_certificates(str(folder / "tls"), ())
+    generate_certificates(str(folder / "tls"), ())
     made = KVCluster(folder, 2, binary=only_workers(folder))
     made["n0"].extra = LISTENERS.format(folder=folder, **ports)
     try:
@@ -81,7 +81,7 @@ def test_tls_and_its_renewal(nodes: KVCluster, ports: dict[str, int]) -> None:
         assert len(answer.read()) > 1000
     assert ask(connection, "GET", "sys/seal-status", "").status == 200
     connection.close()
-    make_certificates(str(nodes.folder / "tls"), ())
+    generate_certificates(str(nodes.folder / "tls"), ())
     with pytest.raises(ssl.SSLError):
         is_served()
     assert nodes["n0"].process is not None

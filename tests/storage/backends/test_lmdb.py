@@ -12,7 +12,7 @@ from support.tiny_disk import tiny_disks
 
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
-from strongroom_storage.errors import StoreDamaged, StoreFull
+from strongroom_storage.errors import StoreCorrupt, StoreFull
 
 
 def test_content_survives(tmp_path: Path) -> None:
@@ -85,7 +85,7 @@ def test_a_short_file_is_refused(tmp_path: Path) -> None:
     file = tmp_path / DATA_FILE
     with file.open("r+b") as handle:
         handle.truncate(file.stat().st_size // 2)
-    with pytest.raises(StoreDamaged, match=DATA_FILE):
+    with pytest.raises(StoreCorrupt, match=DATA_FILE):
         LMDBBackend(tmp_path)
 
 
@@ -129,7 +129,7 @@ def test_a_store_opens_only_with_all_pages_in_use(tmp_path: Path) -> None:
         (folder / DATA_FILE).write_bytes(file[: pages * 4096])
         try:
             backend = LMDBBackend(folder)
-        except StoreDamaged:
+        except StoreCorrupt:
             refused += 1
             continue
         assert dict(backend.moment().items()) == records
@@ -139,7 +139,7 @@ def test_a_store_opens_only_with_all_pages_in_use(tmp_path: Path) -> None:
 
 def test_a_file_of_another_kind_is_refused(tmp_path: Path) -> None:
     (tmp_path / DATA_FILE).write_bytes(b"not a store" * 1000)
-    with pytest.raises(StoreDamaged, match=DATA_FILE):
+    with pytest.raises(StoreCorrupt, match=DATA_FILE):
         LMDBBackend(tmp_path)
 
 
@@ -150,7 +150,7 @@ def test_an_unreadable_page_is_damage(tmp_path: Path, monkeypatch: pytest.Monkey
         raise lmdb.CorruptedError("located page was wrong type")
 
     monkeypatch.setattr(backend, "_read", corrupted)
-    with pytest.raises(StoreDamaged, match=DATA_FILE):
+    with pytest.raises(StoreCorrupt, match=DATA_FILE):
         backend.get(b"k")
     backend.close()
 
@@ -271,7 +271,7 @@ def test_a_moment_that_ends_while_it_is_read_says_so(tmp_path: Path) -> None:
             backend.adopt(tmp_path / "other" / DATA_FILE)
         else:
             backend.close()
-        with pytest.raises(StoreDamaged, match="over"):
+        with pytest.raises(StoreCorrupt, match="over"):
             list(reading)
 
 

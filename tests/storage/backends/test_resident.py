@@ -7,7 +7,12 @@ import pytest
 
 from strongroom_storage.backends import resident
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.resident import LOOK_SECONDS, PART_SECONDS, ResidentLimit, find_mapping
+from strongroom_storage.backends.resident import (
+    CHECK_INTERVAL_SECONDS,
+    RELEASE_INTERVAL_SECONDS,
+    ResidentLimit,
+    find_mapping,
+)
 
 
 def file_pages() -> int:
@@ -19,17 +24,17 @@ def test_lets_go_and_reads_the_same(tmp_path: Path) -> None:
     backend.apply([(b"%05d" % n, bytes([n % 256]) * 3000) for n in range(4000)])
     records = [backend.get(b"%05d" % n) for n in range(4000)]
     before = file_pages()
-    assert ResidentLimit(tmp_path / DATA_FILE, 1 << 40).enforce() == LOOK_SECONDS
+    assert ResidentLimit(tmp_path / DATA_FILE, 1 << 40).enforce() == CHECK_INTERVAL_SECONDS
     assert file_pages() == before
     limit, left = ResidentLimit(tmp_path / DATA_FILE, 0), [before]
     for _ in range(64):
-        assert limit.enforce() == PART_SECONDS
+        assert limit.enforce() == RELEASE_INTERVAL_SECONDS
         left.append(file_pages())
     assert before - left[-1] > 2000
     assert max(more - fewer for more, fewer in pairwise(left)) < (before - left[-1]) / 8  # no part takes long
     assert [backend.get(b"%05d" % n) for n in range(4000)] == records
     backend.file.rename(tmp_path / "moved")
-    assert limit.enforce() == LOOK_SECONDS
+    assert limit.enforce() == CHECK_INTERVAL_SECONDS
     (tmp_path / "moved").rename(backend.file)
     backend.apply([(b"later", b"v")])
     backend.trim()
@@ -44,23 +49,23 @@ def test_forgets_a_mapping_that_has_moved(tmp_path: Path, monkeypatch: pytest.Mo
     places = []
     for size in (1, 2000, 1):
         backend.apply([(b"%05d" % n, bytes(1000)) for n in range(size)])
-        assert backend.trim() == PART_SECONDS
+        assert backend.trim() == RELEASE_INTERVAL_SECONDS
         places.append((backend._resident._mapping, find_mapping(backend.file)))
     assert all(known == found for known, found in places)
     assert places[0] != places[1]
     backend.close()
-    assert backend.trim() == LOOK_SECONDS
+    assert backend.trim() == CHECK_INTERVAL_SECONDS
 
 
 def test_finds_only_its_own_mapping(tmp_path: Path) -> None:
     (tmp_path / "unmapped").write_bytes(b"x")
     assert find_mapping(tmp_path / "unmapped") is None
     assert find_mapping(tmp_path / "absent") is None
-    assert ResidentLimit(tmp_path / "unmapped", 0).enforce() == LOOK_SECONDS
+    assert ResidentLimit(tmp_path / "unmapped", 0).enforce() == CHECK_INTERVAL_SECONDS
 
 
 def test_harmless_without_proc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resident, "_STATM", tmp_path / "absent")
     monkeypatch.setattr(resident, "_MAPS", tmp_path / "absent")
-    assert ResidentLimit(tmp_path, 0).enforce() == LOOK_SECONDS
+    assert ResidentLimit(tmp_path, 0).enforce() == CHECK_INTERVAL_SECONDS
     assert find_mapping(tmp_path) is None

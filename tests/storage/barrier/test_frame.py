@@ -15,14 +15,14 @@ KEY = AEAD(bytes(range(32)))
 def test_round_trip(plaintext: bytes, path: bytes, term: int, at: int) -> None:
     record = bytes(at) + frame.seal_frame(KEY, term, path, plaintext)
     assert len(record) == at + len(plaintext) + frame.OVERHEAD_BYTES
-    assert frame.frame_term(record, at) == term
+    assert frame.read_frame_term(record, at) == term
     assert frame.open_frame(KEY, path, record, at) == plaintext
 
 
 def opens(sealed: bytes, path: bytes) -> bool:
     """Whether the barrier would accept it: the term picks the key, of which there is one."""
     try:
-        return frame.frame_term(sealed) == 7 and frame.open_frame(KEY, path, sealed) is not None
+        return frame.read_frame_term(sealed) == 7 and frame.open_frame(KEY, path, sealed) is not None
     except FrameInvalid:
         return False
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from strongroom_storage import codec
 from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, Keyring, RotationConfig
 from strongroom_storage.crypto.aead import AEAD
-from strongroom_storage.errors import FrameInvalid, StoreDamaged
+from strongroom_storage.errors import FrameInvalid, StoreCorrupt
 
 ROOT = bytes(range(32))
 NOW = 1_700_000_000.0
@@ -29,7 +29,7 @@ def test_flips_other_keys_and_places_are_refused() -> None:
     for at in range(len(sealed)):
         changed = bytearray(sealed)
         changed[at] ^= 0x10
-        with pytest.raises((FrameInvalid, StoreDamaged)):
+        with pytest.raises((FrameInvalid, StoreCorrupt)):
             Keyring.opened(ROOT, b"p", bytes(changed))
     with pytest.raises(FrameInvalid):
         Keyring.opened(bytes(32), b"p", sealed)
@@ -49,7 +49,7 @@ def test_flips_other_keys_and_places_are_refused() -> None:
     ],
 )
 def test_nonsense_under_the_right_key_is_damage(content: object) -> None:
-    with pytest.raises(StoreDamaged):
+    with pytest.raises(StoreCorrupt):
         Keyring.opened(ROOT, b"p", b"\x01" + AEAD(ROOT).seal(codec.pack(content), b"p"))
 
 

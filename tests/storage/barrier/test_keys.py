@@ -6,7 +6,7 @@ import pytest
 
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import KeyTermUnknown, NotActive, RootKeyInvalid
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 ROOT = bytes(range(32))
 OTHER_ROOT = bytes(range(1, 33))
@@ -35,7 +35,7 @@ class OwnLog:
         if not self.is_active:
             raise NotActive("standby")
 
-    def submit(self, operations: Any) -> Ticket:
+    def submit(self, operations: Any) -> WriteFuture:
         return self._log.submit(operations)
 
 

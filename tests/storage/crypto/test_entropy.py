@@ -3,7 +3,14 @@
 import uuid
 from collections import Counter
 
-from strongroom_storage.crypto.entropy import BASE62, UUIDSource, random_base62, random_bytes, random_uuid, timed_uuid
+from strongroom_storage.crypto.entropy import (
+    BASE62,
+    UUIDSource,
+    generate_uuid7,
+    random_base62,
+    random_bytes,
+    random_uuid,
+)
 
 
 def test_shapes() -> None:
@@ -28,8 +35,8 @@ def test_a_source_of_uuids_gives_each_once_in_the_usual_form():
 
 
 def test_uuids_that_begin_with_their_time():
-    made = [timed_uuid(now) for now in (1.0, 1.5, 1_797_852_000.25, 9e9)]
+    made = [generate_uuid7(now) for now in (1.0, 1.5, 1_797_852_000.25, 9e9)]
     assert made == sorted(made)
     assert [uuid.UUID(one).int >> 80 for one in made] == [1000, 1500, 1_797_852_000_250, 9_000_000_000_000]
     assert {(uuid.UUID(one).version, uuid.UUID(one).variant) for one in made} == {(7, uuid.RFC_4122)}
-    assert timed_uuid(1.0) != made[0]
+    assert generate_uuid7(1.0) != made[0]

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_storage.seal.envelope import envelope_key_id, open_envelope, seal_envelope
+from strongroom_storage.seal.envelope import open_envelope, read_envelope_key_id, seal_envelope
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 
 KEY = bytes(range(32))
@@ -13,7 +13,7 @@ KEY = bytes(range(32))
 @given(st.binary(max_size=64), st.text(max_size=40))
 def test_what_was_sealed_comes_back_with_the_name_of_its_key(plaintext, key_id):
     envelope = seal_envelope(KEY, key_id, plaintext)
-    assert envelope_key_id(envelope) == key_id
+    assert read_envelope_key_id(envelope) == key_id
     assert open_envelope(KEY, envelope) == plaintext
 
 

@@ -4,19 +4,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_storage.seal.errors import CeremonyRefused
+from strongroom_storage.seal.errors import CeremonyRejected
 from strongroom_storage.seal.progress import (
-    RekeyOrder,
+    RekeyParameters,
     RekeyProgress,
     RootGeneration,
     ShareCollector,
     UnsealProgress,
-    backup_by_fingerprint,
+    group_by_fingerprint,
     mask_token,
 )
 from strongroom_storage.seal.shares import SharePlan
 
-ORDER = RekeyOrder(SharePlan(3, 2), is_verified=True)
+ORDER = RekeyParameters(SharePlan(3, 2), is_verified=True)
 
 
 def test_an_unseal_attempt_has_one_nonce_and_ends_with_all_shares():
@@ -70,7 +70,7 @@ def test_no_share_is_printed():
 def test_a_rekey_wants_its_own_nonce():
     progress = RekeyProgress(ORDER, "mine")
     for nonce in ("", "other", "mine ", "é"):
-        with pytest.raises(CeremonyRefused, match='nonce for this rekey operation is "mine"'):
+        with pytest.raises(CeremonyRejected, match='nonce for this rekey operation is "mine"'):
             progress.offer(nonce, b"a" * 33, 2)
     assert len(progress.given) == 0
 
@@ -78,7 +78,7 @@ def test_a_rekey_wants_its_own_nonce():
 def test_a_rekey_refuses_a_repeated_share():
     progress = RekeyProgress(ORDER, "n")
     assert progress.offer("n", b"a" * 33, 2) is None
-    with pytest.raises(CeremonyRefused, match="already been provided during this generation operation"):
+    with pytest.raises(CeremonyRejected, match="already been provided during this generation operation"):
         progress.offer("n", b"a" * 33, 2)
     assert progress.offer("n", b"b" * 33, 2) == [b"a" * 33, b"b" * 33]
     assert len(progress.given) == 0
@@ -86,15 +86,15 @@ def test_a_rekey_refuses_a_repeated_share():
 
 def test_verification_holds_the_new_key_until_its_shares_come_back():
     progress = RekeyProgress(ORDER, "n")
-    with pytest.raises(CeremonyRefused, match="no rekey verification in progress"):
+    with pytest.raises(CeremonyRejected, match="no rekey verification in progress"):
         progress.offer_verification("v", b"a" * 33)
     progress.await_verification(b"new" * 8, "v")
-    with pytest.raises(CeremonyRefused, match=r'already finished.*"v"'):
+    with pytest.raises(CeremonyRejected, match=r'already finished.*"v"'):
         progress.offer("n", b"a" * 33, 2)
-    with pytest.raises(CeremonyRefused, match='verify operation is "v"'):
+    with pytest.raises(CeremonyRejected, match='verify operation is "v"'):
         progress.offer_verification("n", b"a" * 33)
     assert progress.offer_verification("v", b"a" * 33) is None
-    with pytest.raises(CeremonyRefused, match="verify operation"):
+    with pytest.raises(CeremonyRejected, match="verify operation"):
         progress.offer_verification("v", b"a" * 33)
     progress.restart_verification("w")
     assert (progress.verification_nonce, len(progress.verified)) == ("w", 0)
@@ -110,10 +110,10 @@ def test_verification_holds_the_new_key_until_its_shares_come_back():
 
 def test_a_root_generation_wants_its_nonce_and_different_shares():
     generation = RootGeneration("n", otp="x")
-    with pytest.raises(CeremonyRefused, match='root generation operation is "n"'):
+    with pytest.raises(CeremonyRejected, match='root generation operation is "n"'):
         generation.offer("m", b"a" * 33, 2)
     generation.offer("n", b"a" * 33, 2)
-    with pytest.raises(CeremonyRefused, match="already been provided"):
+    with pytest.raises(CeremonyRejected, match="already been provided"):
         generation.offer("n", b"a" * 33, 2)
     generation.forget()
     assert (generation.otp, len(generation.given)) == ("", 0)
@@ -123,9 +123,9 @@ def test_masking_is_undone_by_masking():
     token, otp = "hvs.abcdefghijklmnopqrstuvwx", "0123456789abcdefghijklmnopqr"
     masked = mask_token(token, otp)
     assert bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode() == token
-    with pytest.raises(CeremonyRefused, match="wrong length"):
+    with pytest.raises(CeremonyRejected, match="wrong length"):
         mask_token(token, otp[:-1])
 
 
 def test_a_backup_keeps_every_share_of_a_person_with_several():
-    assert backup_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}
+    assert group_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}

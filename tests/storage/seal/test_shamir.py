@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal import shamir
-from strongroom_storage.seal.errors import PlanInvalid, ShareInvalid
+from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
 
 VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().read_text())["cases"]
 
@@ -95,7 +95,7 @@ def test_entropy_without_variety_still_ends():
     [(b"", 3, 2), (b"x", 256, 2), (b"x", 3, 1), (b"x", 3, 0), (b"x", 2, 3), (b"x", 1, 1), (b"x", -1, -1)],
 )
 def test_plans_that_cannot_work_are_refused(secret, shares, threshold):
-    with pytest.raises(PlanInvalid):
+    with pytest.raises(SharePlanInvalid):
         shamir.split(secret, shares, threshold, random_bytes)
 
 

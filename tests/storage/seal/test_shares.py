@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.seal.errors import PlanInvalid, ShareInvalid
-from strongroom_storage.seal.shares import SharePlan, check_share, decode_share, join_key, split_key
+from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.shares import SharePlan, check_share, combine_shares, decode_share, split_key
 
 
 def read_share(typed: str) -> bytes:
@@ -37,7 +37,7 @@ VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().re
     ],
 )
 def test_plans_are_refused_in_known_words(shares, threshold, message):
-    with pytest.raises(PlanInvalid, match=f"^{message}$"):
+    with pytest.raises(SharePlanInvalid, match=f"^{message}$"):
         SharePlan(shares, threshold).check()
 
 
@@ -47,20 +47,20 @@ def test_a_plan_is_good_exactly_when_it_can_be_split(shares, threshold):
     if good:
         SharePlan(shares, threshold).check()
     else:
-        with pytest.raises(PlanInvalid):
+        with pytest.raises(SharePlanInvalid):
             SharePlan(shares, threshold).check()
 
 
 def test_one_share_is_the_key_itself():
     assert split_key(b"k" * 32, SharePlan(1, 1), random_bytes) == [b"k" * 32]
-    assert join_key([b"k" * 32], 1) == b"k" * 32
+    assert combine_shares([b"k" * 32], 1) == b"k" * 32
 
 
 @pytest.mark.parametrize("case", VECTORS, ids=lambda case: str(case["shares"]))
 def test_keys_of_a_real_server_are_read_and_joined(case):
     read = [read_share(text) for text in case["keys_base64"]]
     assert read == [read_share(text) for text in case["keys"]]
-    assert join_key(read[: case["threshold"]], case["threshold"]).hex() == case["key"]
+    assert combine_shares(read[: case["threshold"]], case["threshold"]).hex() == case["key"]
 
 
 @given(st.binary(min_size=16, max_size=33))

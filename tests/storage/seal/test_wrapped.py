@@ -9,8 +9,8 @@ from strongroom_storage.seal.wrapped import (
     WRAPPED_KEY_BYTES_MAX,
     WrappedKey,
     open_wrapped,
+    read_wrapped_key,
     seal_wrapped,
-    wrapped_key,
 )
 
 KEY = bytes(range(32))
@@ -20,7 +20,7 @@ KEY = bytes(range(32))
 def test_what_was_sealed_comes_back_with_its_wrapped_key(plaintext, key_id, ciphertext):
     wrapped = WrappedKey(key_id, ciphertext)
     envelope = seal_wrapped(KEY, wrapped, plaintext)
-    assert wrapped_key(envelope) == wrapped
+    assert read_wrapped_key(envelope) == wrapped
     assert open_wrapped(KEY, envelope) == plaintext
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Final, Protocol
 from zlib import crc32
 
-from strongroom_cluster.errors import JournalDamaged, JournalFull
+from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
-from strongroom_storage.files import is_full, sync_folder, write_whole
+from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
 
 BALLOT_FILE: Final = "ballot"
 """File name in the node's directory. The file exists once the node has seen an election."""
@@ -47,7 +47,7 @@ class FileBallot:
     def load(self) -> tuple[int, str | None]:
         """Return the last saved term and vote.
 
-        Raises JournalDamaged if the file is corrupt: guessing could cast a second vote and elect two leaders in one
+        Raises JournalCorrupt if the file is corrupt: guessing could cast a second vote and elect two leaders in one
         term.
         """
         try:
@@ -64,7 +64,7 @@ class FileBallot:
             case [version, int(term), str() | None as vote] if version == _FORMAT and term >= 0:
                 return term, vote
             case _:
-                raise JournalDamaged(
+                raise JournalCorrupt(
                     f"{self._path} is damaged; the node could vote twice, so it does not start: let it rejoin its"
                     " cluster with an empty folder"
                 )
@@ -75,15 +75,15 @@ class FileBallot:
         try:
             handle = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
-                write_whole(handle, crc32(body).to_bytes(_CRC_BYTES, "big") + body, 0)
+                write_all(handle, crc32(body).to_bytes(_CRC_BYTES, "big") + body, 0)
                 os.ftruncate(handle, _CRC_BYTES + len(body))
                 os.fsync(handle)
             finally:
                 os.close(handle)
             self._draft.replace(self._path)
-            sync_folder(self._path.parent)
+            sync_directory(self._path.parent)
         except OSError as error:
-            if is_full(error):
+            if is_disk_full_error(error):
                 raise JournalFull(f"no space for {self._path}") from error
             raise
         self._reserve()
@@ -95,11 +95,11 @@ class FileBallot:
                 self._draft.unlink(missing_ok=True)
                 handle = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
                 try:
-                    write_whole(handle, bytes(_RESERVE_BYTES), 0)
+                    write_all(handle, bytes(_RESERVE_BYTES), 0)
                 finally:
                     os.close(handle)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
 
 

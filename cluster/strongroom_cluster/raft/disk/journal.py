@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol, overload
 
 from strongroom_cluster.errors import ClusterError, JournalFull
-from strongroom_cluster.journal import Entry
+from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.raft.disk.ballot import Ballot
-from strongroom_cluster.raft.disk.watermark import Acknowledged, End, Mark, MemoryMark
-from strongroom_cluster.raft.messages import KIND_MEMBERS, KIND_NOTHING, KIND_RESTORE, LogEntry
+from strongroom_cluster.raft.disk.watermark import AckWatermark, LogEnd, MemoryWatermark, WatermarkStorage
+from strongroom_cluster.raft.messages import KIND_MEMBERS, KIND_NOOP, KIND_RESTORE, LogEntry
 
 # Entries retained in memory for slightly lagging followers; those further behind get a snapshot. 10,000 is Vault's
 # default for `trailing_logs`.
@@ -34,7 +34,7 @@ class LogDiverged(ClusterError):
     """An operation would lose committed entries. The node must stop."""
 
 
-class Storage(Protocol):
+class JournalStorage(Protocol):
     """The underlying durable log. Its methods never run concurrently, but may run on another thread."""
 
     @property
@@ -63,7 +63,7 @@ class Storage(Protocol):
         """Make all appended entries durable. If this raises JournalFull, none of them is in the log."""
         ...
 
-    def replay(self, after: int) -> Iterator[Entry]:
+    def replay(self, after: int) -> Iterator[JournalEntry]:
         """Iterate over the entries after index `after`, in order."""
         ...
 
@@ -72,7 +72,7 @@ class Storage(Protocol):
         ...
 
 
-class Write(NamedTuple):
+class JournalWrite(NamedTuple):
     """A batch of ordered journal steps. Each is an entry to append or an index to truncate after."""
 
     steps: list[LogEntry | int]
@@ -84,11 +84,11 @@ class RaftJournal:
 
     def __init__(
         self,
-        storage: Storage,
+        storage: JournalStorage,
         ballot: Ballot,
         base: tuple[int, int] = (0, 0),
         *,
-        mark: Mark | None = None,
+        mark: WatermarkStorage | None = None,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
         self._storage = storage
@@ -107,7 +107,7 @@ class RaftJournal:
         self.commit_index = base[0]
         self._load(base)
         self.durable_index = self.last_index
-        self.acknowledged = Acknowledged(mark or MemoryMark(), self.end)
+        self.acknowledged = AckWatermark(mark or MemoryWatermark(), self.end)
         self._distrust_vote(max(self.acknowledged.term, self.last_term))
 
     def _load(self, base: tuple[int, int]) -> None:
@@ -119,7 +119,7 @@ class RaftJournal:
         if first > index + 1:
             raise LogDiverged(f"the journal begins at {first}, but only {index} is applied: {_ADVICE}")
         if first == 1 or first == index + 1:
-            self._entries.append((bytes([KIND_NOTHING]), first - 1, 0 if first == 1 else term))
+            self._entries.append((bytes([KIND_NOOP]), first - 1, 0 if first == 1 else term))
         for entry in self._storage.replay(first - 1):
             self._add_to_memory((entry.data, entry.index, entry.term))
         applied = [restored for restored, _ in self.restores if restored <= index]
@@ -149,9 +149,9 @@ class RaftJournal:
         return self._entries[-1][2]
 
     @property
-    def end(self) -> End:
+    def end(self) -> LogEnd:
         """Return the term and index of the last entry."""
-        return End(self.last_term, self.last_index)
+        return LogEnd(self.last_term, self.last_index)
 
     @property
     def is_dirty(self) -> bool:
@@ -220,7 +220,7 @@ class RaftJournal:
         self._steps.clear()
         self.is_full = False
         self._storage.reset(index)
-        self._entries = [(bytes([KIND_NOTHING]), index, term)]
+        self._entries = [(bytes([KIND_NOOP]), index, term)]
         self.acknowledged.restart(self.end)
         self._bytes = 0
         self._members.clear()
@@ -235,13 +235,13 @@ class RaftJournal:
 
     # Writing
 
-    def take(self) -> Write:
+    def take(self) -> JournalWrite:
         """Return the unwritten steps. Call `written` before calling this again."""
         steps, self._steps = self._steps, []
         self._writing_last = self.last_index
-        return Write(steps, self.last_index)
+        return JournalWrite(steps, self.last_index)
 
-    def write(self, work: Write) -> None:
+    def write(self, work: JournalWrite) -> None:
         """Write and sync the steps for which there is space. May run on another thread.
 
         The journal must not be used after an OSError.
@@ -266,7 +266,7 @@ class RaftJournal:
             self._undone = steps[done:]
         newest = next((step for step in reversed(steps[:done]) if not isinstance(step, int)), None)
         if newest is not None:
-            self.acknowledged.add(End(newest[2], newest[1]))
+            self.acknowledged.add(LogEnd(newest[2], newest[1]))
 
     def written(self) -> None:
         """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
@@ -284,7 +284,7 @@ class RaftJournal:
         self.durable_index = max(self.durable_index, reached)
         self._writing_last = -1
         if self.acknowledged.is_missing:
-            self.acknowledged.look(End(self.entry_at(self.durable_index)[2], self.durable_index))
+            self.acknowledged.look(LogEnd(self.entry_at(self.durable_index)[2], self.durable_index))
 
     def _queue_step(self, step: LogEntry | int) -> None:
         """Queue a step. A truncation also drops the queued entries that it would delete."""

@@ -26,22 +26,22 @@ _MARGIN_BYTES_MAX: Final = 16 << 20
 RETRY_SECONDS: Final = 1.0
 
 # Delay before retrying a failed leadership transfer, because each attempt interrupts the active node.
-HANDOVER_PAUSE_SECONDS: Final = 10.0
+TRANSFER_RETRY_SECONDS: Final = 10.0
 
 
-def fitting_reserve(disk_bytes: int) -> int:
+def compute_reserve(disk_bytes: int) -> int:
     """Return the reserve for a disk of `disk_bytes`."""
     return min(RESERVE_BYTES, disk_bytes // _RESERVE_DIVISOR)
 
 
-class Part(StrEnum):
+class DiskConsumer(StrEnum):
     """A component of a node that can run out of space."""
 
     JOURNAL = "journal"
     STORE = "store"
 
 
-class Room(IntEnum):
+class DiskStatus(IntEnum):
     """A node's disk status. The values are sent in responses to the leader."""
 
     PLENTY = 0
@@ -49,19 +49,19 @@ class Room(IntEnum):
     NONE = 2  # accepts no entries
 
     @classmethod
-    def of(cls, value: int) -> "Room":
+    def of(cls, value: int) -> "DiskStatus":
         """Convert the value in a message. An unknown value from a newer version means no space."""
         return cls(min(value, cls.NONE))
 
 
 @dataclass(slots=True)
-class Space:
+class DiskSpace:
     """This node's disk status, the components that are full, and when to retry each."""
 
     reserve_bytes: int = RESERVE_BYTES
     is_low: bool = False  # whether less than the reserve is free
     free_bytes: int = 0  # at the last check
-    _again_at: dict[Part, float] = field(default_factory=dict)
+    _again_at: dict[DiskConsumer, float] = field(default_factory=dict)
 
     @property
     def needed_bytes(self) -> int:
@@ -74,17 +74,17 @@ class Space:
         return bool(self._again_at)
 
     @property
-    def room(self) -> Room:
+    def room(self) -> DiskStatus:
         """Return the disk status."""
         if self._again_at:
-            return Room.NONE
-        return Room.LOW if self.is_low else Room.PLENTY
+            return DiskStatus.NONE
+        return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
-    def may_try(self, part: Part, now: float) -> bool:
+    def may_try(self, part: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
         return not self._again_at or self._again_at.get(part, now) <= now
 
-    def note(self, part: Part, now: float, *, is_full: bool) -> bool:
+    def note(self, part: DiskConsumer, now: float, *, is_full: bool) -> bool:
         """Record the result of a write and return whether the component's status changed."""
         was_full = part in self._again_at
         if is_full:
@@ -102,22 +102,22 @@ class Space:
 
 
 @dataclass(frozen=True, slots=True)
-class Outlook:
+class DiskOutlook:
     """The cluster's disk status as the leader sees it. `is_short` means that commands should be rejected."""
 
     is_short: bool = False
     can_do_without: bool = False  # the other voters can commit without this node
 
 
-def shortage(name: str, own: Space, others: Mapping[str, Room]) -> str:
+def describe_shortage(name: str, own: DiskSpace, others: Mapping[str, DiskStatus]) -> str:
     """Describe how much space must be free on which nodes, for clients whose writes are rejected.
 
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
-    if own.room is not Room.PLENTY:
+    if own.room is not DiskStatus.PLENTY:
         return f"{_round_up_to_mib(own.needed_bytes)} MiB must be free on {name}, {own.free_bytes >> 20} MiB are"
-    short = " and ".join(sorted(other for other, room in others.items() if room is not Room.PLENTY))
-    return f"with {_round_up_to_mib(Space().needed_bytes)} MiB free on {short or 'the other nodes'} they go on"
+    short = " and ".join(sorted(other for other, room in others.items() if room is not DiskStatus.PLENTY))
+    return f"with {_round_up_to_mib(DiskSpace().needed_bytes)} MiB free on {short or 'the other nodes'} they go on"
 
 
 def _round_up_to_mib(size: int) -> int:
@@ -125,11 +125,11 @@ def _round_up_to_mib(size: int) -> int:
     return -(-size >> 20)
 
 
-def look(voters: int, own: Room, others: Iterable[Room]) -> Outlook:
+def assess_outlook(voters: int, own: DiskStatus, others: Iterable[DiskStatus]) -> DiskOutlook:
     """Return the outlook of a leader that is a voter. `others` holds the disk status of each other reachable voter."""
     majority = voters // 2 + 1
     within_reach = list(others)
-    with_space = within_reach.count(Room.PLENTY)
-    has_own = own is Room.PLENTY
+    with_space = within_reach.count(DiskStatus.PLENTY)
+    has_own = own is DiskStatus.PLENTY
     is_outvoted = with_space + has_own < majority <= len(within_reach) + 1
-    return Outlook(not has_own or is_outvoted, with_space >= majority)
+    return DiskOutlook(not has_own or is_outvoted, with_space >= majority)

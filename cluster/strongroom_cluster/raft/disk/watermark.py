@@ -13,11 +13,11 @@ from zlib import crc32
 
 import structlog
 
-from strongroom_storage.files import is_full, sync_folder, write_whole
+from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.raft")
 
-NAME: Final = "acknowledged"
+WATERMARK_FILE: Final = "acknowledged"
 
 _FORMAT: Final = 1
 _FIELDS: Final = Struct(">IQQ")  # format, term, index
@@ -27,24 +27,24 @@ _RECORD_BYTES: Final = _FIELDS.size + _CRC.size
 _SECTOR_BYTES: Final = 512
 
 
-class End(NamedTuple):
+class LogEnd(NamedTuple):
     """The term and index of a log's last entry. As in an election, the greater value is more up-to-date."""
 
     term: int
     last_index: int
 
 
-NOWHERE: Final = End(0, 0)
+EMPTY_LOG_END: Final = LogEnd(0, 0)
 
 
-class Mark(Protocol):
+class WatermarkStorage(Protocol):
     """Storage for the watermark. `end` and `term` are written separately, so two threads can save them."""
 
-    def load(self) -> tuple[End, int]:
+    def load(self) -> tuple[LogEnd, int]:
         """Return the last durable journal entry and the latest ballot term that were recorded."""
         ...
 
-    def save_end(self, end: End, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
         """Record that the journal holds `end`. This survives a process crash, and with `is_synced` a power failure."""
         ...
 
@@ -57,14 +57,14 @@ class Mark(Protocol):
         ...
 
 
-class MemoryMark:
+class MemoryWatermark:
     """A watermark that is not persisted, for in-memory journals."""
 
-    def load(self) -> tuple[End, int]:
+    def load(self) -> tuple[LogEnd, int]:
         """Return an empty watermark."""
-        return NOWHERE, 0
+        return EMPTY_LOG_END, 0
 
-    def save_end(self, end: End, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
         """Do nothing."""
 
     def save_term(self, term: int) -> None:
@@ -74,19 +74,19 @@ class MemoryMark:
         """Do nothing."""
 
 
-class Acknowledged:
+class AckWatermark:
     """The last entry that a node may have acknowledged, and whether its log ends before that entry (`is_missing`).
 
     While entries are missing, the watermark is not lowered and the node neither votes nor campaigns.
     """
 
-    def __init__(self, mark: Mark, end: End) -> None:
+    def __init__(self, mark: WatermarkStorage, end: LogEnd) -> None:
         self._mark = mark
         self.newest, self.term = mark.load()
         self.is_missing = end < self.newest
         self.add(end)
 
-    def add(self, end: End) -> None:
+    def add(self, end: LogEnd) -> None:
         """Raise the watermark to `end`, which is durable and may now be acknowledged."""
         if end > self.newest:
             self._set_watermark(end)
@@ -97,15 +97,15 @@ class Acknowledged:
         The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
         if self.newest.last_index > index and not self.is_missing:
-            self._set_watermark(NOWHERE, is_synced=True)
+            self._set_watermark(EMPTY_LOG_END, is_synced=True)
 
-    def restart(self, end: End) -> None:
+    def restart(self, end: LogEnd) -> None:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.newest or not self.is_missing:
             self._set_watermark(end)
         self.look(end)
 
-    def look(self, end: End) -> None:
+    def look(self, end: LogEnd) -> None:
         """Clear `is_missing` once the log's `end` is at least as up-to-date as the watermark.
 
         An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and
@@ -115,7 +115,7 @@ class Acknowledged:
             self.is_missing = False
             _log.info("log is whole again", term=end.term, index=end.last_index)
 
-    def give_up(self, end: End) -> None:
+    def give_up(self, end: LogEnd) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
         self._set_watermark(end, is_synced=True)
         self.is_missing = False
@@ -128,12 +128,12 @@ class Acknowledged:
         """Close the watermark's storage. Idempotent."""
         self._mark.close()
 
-    def _set_watermark(self, end: End, *, is_synced: bool = False) -> None:
+    def _set_watermark(self, end: LogEnd, *, is_synced: bool = False) -> None:
         self.newest = end
         self._mark.save_end(end, is_synced=is_synced)
 
 
-class FileMark:
+class FileWatermark:
     """A watermark file with two records of CRC-32 (4) | format (4) | term (8) | index (8).
 
     Records are written in place and normally not synced; a truncation is an exception. A disk that falsely reports
@@ -146,19 +146,19 @@ class FileMark:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         if is_new:
             self._write(0, bytes(2 * _SECTOR_BYTES), is_synced=True)
-            sync_folder(path.parent)
+            sync_directory(path.parent)
 
-    def load(self) -> tuple[End, int]:
+    def load(self) -> tuple[LogEnd, int]:
         """Return the saved watermark. An unreadable record counts as empty, which only weakens the check."""
         return self._read(0), self._read(_SECTOR_BYTES).term
 
-    def save_end(self, end: End, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
         """Write the record of the log's end."""
         self._write(0, _encode_record(end), is_synced=is_synced)
 
     def save_term(self, term: int) -> None:
         """Write the record of the term."""
-        self._write(_SECTOR_BYTES, _encode_record(End(term, 0)), is_synced=False)
+        self._write(_SECTOR_BYTES, _encode_record(LogEnd(term, 0)), is_synced=False)
 
     def close(self) -> None:
         """Close the file."""
@@ -166,26 +166,26 @@ class FileMark:
             os.close(self._file)
             self._file = -1
 
-    def _read(self, at: int) -> End:
+    def _read(self, at: int) -> LogEnd:
         found = os.pread(self._file, _RECORD_BYTES, at)
         if len(found) == _RECORD_BYTES and _CRC.unpack_from(found)[0] == crc32(found[_CRC.size :]):
             version, term, index = _FIELDS.unpack_from(found, _CRC.size)
             if version == _FORMAT:
-                return End(term, index)
+                return LogEnd(term, index)
         if any(found):
             _log.warning("mark of what was acknowledged cannot be read", file=str(self._path), offset=at)
-        return NOWHERE
+        return EMPTY_LOG_END
 
     def _write(self, at: int, content: bytes, *, is_synced: bool) -> None:
         try:
-            write_whole(self._file, content, at)
+            write_all(self._file, content, at)
             if is_synced:
                 os.fdatasync(self._file)
         except OSError as error:
-            if not is_full(error):  # some file systems need space to overwrite; the watermark then lags
+            if not is_disk_full_error(error):  # some file systems need space to overwrite; the watermark then lags
                 raise
 
 
-def _encode_record(end: End) -> bytes:
+def _encode_record(end: LogEnd) -> bytes:
     fields = _FIELDS.pack(_FORMAT, *end)
     return _CRC.pack(crc32(fields)) + fields

@@ -5,17 +5,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.core import Core
-from strongroom_cluster.raft.disk.journal import RaftJournal, Write
-from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.core import RaftCore
+from strongroom_cluster.raft.disk.journal import JournalWrite, RaftJournal
+from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.timeouts import PAUSE_SECONDS, SLOW_SYNC_SECONDS
 
 
 class JournalWriter:
     """Performs the consensus core's journal writes and reports their completion."""
 
-    def __init__(self, place: Place, core: Core) -> None:
+    def __init__(self, place: RaftContext, core: RaftCore) -> None:
         self._place = place
         self._core = core
         self._synced_at = 0.0
@@ -57,7 +57,7 @@ class JournalWriter:
         self._place.pace.note(seconds)
         self._place.stats.sync_seconds.observe(seconds)
         if seconds > SLOW_SYNC_SECONDS:
-            self._place.events.log(Event.DISK_SLOW, seconds=round(seconds, 3))
+            self._place.events.log(RaftEvent.DISK_SLOW, seconds=round(seconds, 3))
 
     async def finish(self) -> None:
         """Wait for the background write to complete."""
@@ -72,7 +72,7 @@ class JournalWriter:
             self._executor = None
 
 
-def _write_timed(journal: RaftJournal, work: Write) -> float:
+def _write_timed(journal: RaftJournal, work: JournalWrite) -> float:
     """Perform a journal write and return its duration in seconds."""
     began = time.perf_counter()
     journal.write(work)

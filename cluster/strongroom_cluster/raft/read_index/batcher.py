@@ -4,14 +4,14 @@ import asyncio
 from functools import partial
 
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.core import Core
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.core import RaftCore
 
 
-class ReadQuestions:
+class ReadIndexBatcher:
     """Batches the requests that need a read index and obtains one from the consensus core."""
 
-    def __init__(self, place: Place, core: Core) -> None:
+    def __init__(self, place: RaftContext, core: RaftCore) -> None:
         self._stats = place.stats
         self._core = core
         self._readers: list[asyncio.Future[int | None]] | None = None

@@ -8,28 +8,28 @@ from typing import Final
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
-from strongroom_cluster.raft.read_index.queues import Answer, FollowerReads
-from strongroom_cluster.raft.replication.follower import Following
-from strongroom_cluster.raft.replication.leader import Followers
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.read_index.queues import FollowerReads, ReadCallback
+from strongroom_cluster.raft.replication.follower import FollowerReplication
+from strongroom_cluster.raft.replication.leader import LeaderReplication
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 # The largest number of voters of which the leader and one follower are a majority.
 _PAIR_DECIDES: Final = 3
 
 
-class ReadIndexes:
+class ReadIndexProtocol:
     """Obtains read indexes for this node's own reads and for those of its followers."""
 
     def __init__(
         self,
-        place: Place,
-        raft: Library,
-        configuration: Configuration,
+        place: RaftContext,
+        raft: SyncObjRaft,
+        configuration: ClusterConfiguration,
         *,
-        followers: Followers,
-        following: Following,
+        followers: LeaderReplication,
+        following: FollowerReplication,
         asked: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
@@ -42,7 +42,7 @@ class ReadIndexes:
         self._asked = asked  # reads waiting for the leader's response
         self._wake = wake
 
-    def read(self, answer: Answer) -> None:
+    def read(self, answer: ReadCallback) -> None:
         """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
         Call `seek` soon afterwards, once for all pending reads.
@@ -121,9 +121,9 @@ class ReadIndexes:
                 self._on_request(peer, term, number)
             case wire.ReadReply(term, number, index):
                 self._on_reply(term, number, index)
-            case wire.Append(entries=()):
+            case wire.AppendEntries(entries=()):
                 return self._following.on_heartbeat(peer, message)
-            case wire.Ack():
+            case wire.AppendResponse():
                 return self._followers.on_echo(peer, message)
             case _:
                 return False

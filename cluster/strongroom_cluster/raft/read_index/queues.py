@@ -10,12 +10,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 # Called once with the read index, or with None if none is available.
-Answer = Callable[[int | None], None]
+ReadCallback = Callable[[int | None], None]
 
 
 @dataclass(slots=True)
-class _Waiting:
-    answer: Answer
+class _PendingRead:
+    answer: ReadCallback
     deadline: float
     index: int = 0
     round: int = 0  # 0: not sent yet
@@ -25,7 +25,7 @@ class _Waiting:
 class LeaderReads:
     """The reads pending on the leader, in order of arrival."""
 
-    _queue: deque[_Waiting] = field(default_factory=deque)
+    _queue: deque[_PendingRead] = field(default_factory=deque)
     _unsent: int = 0
 
     @property
@@ -38,9 +38,9 @@ class LeaderReads:
         """Return whether a round is in flight for some read. Reads that arrive meanwhile share the next round."""
         return len(self._queue) > self._unsent
 
-    def add(self, answer: Answer, deadline: float) -> None:
+    def add(self, answer: ReadCallback, deadline: float) -> None:
         """Queue a read."""
-        self._queue.append(_Waiting(answer, deadline))
+        self._queue.append(_PendingRead(answer, deadline))
         self._unsent += 1
 
     def begin(self, commit_index: int, number: int) -> None:
@@ -81,9 +81,9 @@ class FollowerReads:
     """
 
     _number: int
-    _waiting: list[_Waiting] = field(default_factory=list)
-    _asked: list[_Waiting] = field(default_factory=list)
-    _known: list[_Waiting] = field(default_factory=list)
+    _waiting: list[_PendingRead] = field(default_factory=list)
+    _asked: list[_PendingRead] = field(default_factory=list)
+    _known: list[_PendingRead] = field(default_factory=list)
     _asked_until: float = 0.0
 
     @property
@@ -91,9 +91,9 @@ class FollowerReads:
         """Return whether no read is pending."""
         return not (self._waiting or self._asked or self._known)
 
-    def add(self, answer: Answer, deadline: float) -> None:
+    def add(self, answer: ReadCallback, deadline: float) -> None:
         """Queue a read."""
-        self._waiting.append(_Waiting(answer, deadline))
+        self._waiting.append(_PendingRead(answer, deadline))
 
     def next_question(self, now: float, patience_seconds: float) -> int:
         """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
@@ -131,9 +131,9 @@ class FollowerReads:
         """Fail the reads that are past their deadline."""
         if self.is_idle:
             return
-        late: list[_Waiting] = []
+        late: list[_PendingRead] = []
         for name in ("_waiting", "_asked", "_known"):
-            queue: list[_Waiting] = getattr(self, name)
+            queue: list[_PendingRead] = getattr(self, name)
             if any(waiting.deadline <= now for waiting in queue):
                 late += [waiting for waiting in queue if waiting.deadline <= now]
                 setattr(self, name, [waiting for waiting in queue if waiting.deadline > now])

@@ -3,29 +3,29 @@
 from msgspec import structs
 
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.elections import Elections
-from strongroom_cluster.raft.events import Event
+from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.read_index.queues import FollowerReads
-from strongroom_cluster.raft.replication.log_matching import OwedAck, match
-from strongroom_cluster.raft.restore.coordinator import Restoration
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.replication.log_matching import DeferredAck, match_entries
+from strongroom_cluster.raft.restore.coordinator import RestoreCoordinator
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
-class Following:
+class FollowerReplication:
     """The follower role. `verified` is a term and the index up to which this log matches that term's leader."""
 
     def __init__(
         self,
-        place: Place,
-        raft: Library,
-        configuration: Configuration,
+        place: RaftContext,
+        raft: SyncObjRaft,
+        configuration: ClusterConfiguration,
         *,
         elections: Elections,
-        restoration: Restoration,
+        restoration: RestoreCoordinator,
         reads: FollowerReads,
-        owed: OwedAck,
+        owed: DeferredAck,
     ) -> None:
         self._place = place
         self._raft = raft
@@ -40,7 +40,7 @@ class Following:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
         raft = self._raft
         if term < raft.term:
-            self._place.network.send(peer, wire.Ack(raft.term, 0, is_success=False, round=number))
+            self._place.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=number))
             return False
         if term > raft.term and not self._elections.enter(term):
             self._elections.hear_leader()  # the term cannot be persisted, but the leader is alive
@@ -48,11 +48,11 @@ class Following:
         self._elections.hear_leader()
         if raft.leader != peer or term != raft.term or raft.is_leader:
             self._place.stats.followed += 1
-            self._place.events.log(Event.FOLLOWS, peer=peer, term=term)
+            self._place.events.log(RaftEvent.FOLLOWS, peer=peer, term=term)
             self._reads.ask_again()
         return True
 
-    def on_append(self, peer: str, message: wire.Append) -> None:
+    def on_append(self, peer: str, message: wire.AppendEntries) -> None:
         """Handle AppendEntries: append the entries that pass the consistency check."""
         if not self.hear_leader(peer, message.term, message.round):
             return
@@ -62,7 +62,7 @@ class Following:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
         is_strict = place.corrections.truncates_conflicts_only
-        verdict = match(place.journal, message, truncates_conflicts_only=is_strict)
+        verdict = match_entries(place.journal, message, truncates_conflicts_only=is_strict)
         if verdict.verified is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.take_entries(peer, message.term)
@@ -71,7 +71,7 @@ class Following:
         commit = min(message.commit, verdict.verified)
         if verdict.truncates:
             first, last = verdict.previous_index + 1, place.journal.last_index
-            place.events.log(Event.CONFLICT, peer=peer, term=message.term, first=first, last=last)
+            place.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
         if verdict.entries or verdict.truncates:
             behind = (verdict.previous_index, verdict.previous_term)
             raft.take_entries(peer, message.term, commit, behind, verdict.entries)
@@ -80,7 +80,7 @@ class Following:
         self._configuration.adopt()
         self._acknowledge_append(peer, verdict.verified, message)
 
-    def on_heartbeat(self, peer: str, message: wire.Append) -> bool:
+    def on_heartbeat(self, peer: str, message: wire.AppendEntries) -> bool:
         """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
         raft = self._raft
         if message.term != raft.term or raft.leader != peer or message.commit > raft.commit_index:
@@ -92,7 +92,7 @@ class Following:
         self._send_ack(peer, min(message.previous_index, self._place.journal.durable_index) + 1, message.round)
         return True
 
-    def _acknowledge_append(self, peer: str, verified: int, message: wire.Append) -> None:
+    def _acknowledge_append(self, peer: str, verified: int, message: wire.AppendEntries) -> None:
         """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
         term = self._raft.term
         self.verified = max(self.verified, (term, verified))
@@ -116,4 +116,4 @@ class Following:
     def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
         room = self._place.space.room
-        self._place.network.send(peer, wire.Ack(self._raft.term, next_index, is_success, number, room))
+        self._place.network.send(peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, room))

@@ -2,30 +2,30 @@
 
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import LogDiverged
-from strongroom_cluster.raft.disk.monitor import Disks
-from strongroom_cluster.raft.disk.space import Room
+from strongroom_cluster.raft.disk.monitor import DiskMonitor
+from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.read_index.queues import LeaderReads
-from strongroom_cluster.raft.replication.progress import BATCH_BYTES, BATCH_ENTRIES, Progress
-from strongroom_cluster.raft.restore.catchup import Catchup
-from strongroom_cluster.raft.restore.coordinator import Restoration
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.replication.progress import BATCH_BYTES, BATCH_ENTRIES, FollowerProgress
+from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
+from strongroom_cluster.raft.restore.coordinator import RestoreCoordinator
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
-class Followers:
+class LeaderReplication:
     """Replicates the log in numbered rounds. A round that a majority acknowledges also confirms pending reads."""
 
     def __init__(
         self,
-        place: Place,
-        raft: Library,
-        configuration: Configuration,
+        place: RaftContext,
+        raft: SyncObjRaft,
+        configuration: ClusterConfiguration,
         *,
-        disks: Disks,
-        catchup: Catchup,
-        restoration: Restoration,
+        disks: DiskMonitor,
+        catchup: SnapshotCatchup,
+        restoration: RestoreCoordinator,
     ) -> None:
         self._place = place
         self._raft = raft
@@ -67,7 +67,7 @@ class Followers:
             self._place.stats.read_rounds += self.reads.needs_round
             self.reads.begin(self._raft.commit_index, self._round)
 
-    def send_entries(self, peer: str, progress: Progress) -> None:
+    def send_entries(self, peer: str, progress: FollowerProgress) -> None:
         """Send as many entries as the window allows, or a heartbeat if there are none."""
         place, raft, journal = self._place, self._raft, self._place.journal
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
@@ -80,14 +80,16 @@ class Followers:
             term = journal.term_at(start - 1)
             if term is None:
                 raise LogDiverged(f"entry {start - 1} for {peer} is not in the log")
-            place.network.send(peer, wire.Append(raft.term, raft.commit_index, start - 1, term, entries, self._round))
+            place.network.send(
+                peer, wire.AppendEntries(raft.term, raft.commit_index, start - 1, term, entries, self._round)
+            )
             if not entries:
                 return
             progress.sent(entries[-1][1], sum(len(entry[0]) for entry in entries))
             if progress.next_index > journal.last_index or not progress.may_send:
                 return
 
-    def _send_more(self, peer: str, progress: Progress) -> None:
+    def _send_more(self, peer: str, progress: FollowerProgress) -> None:
         """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
         journal = self._place.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
@@ -97,7 +99,7 @@ class Followers:
 
     # Responses
 
-    def on_ack(self, peer: str, message: wire.Ack) -> None:
+    def on_ack(self, peer: str, message: wire.AppendResponse) -> None:
         """Handle an AppendEntries response, ignoring those from other terms."""
         is_old = message.term != self._raft.term and self._place.corrections.term_tagged_acks
         progress = self._configuration.progress.get(peer)
@@ -115,7 +117,7 @@ class Followers:
             self._round += 1
             self._send_more(peer, progress)
 
-    def on_echo(self, peer: str, message: wire.Ack) -> bool:
+    def on_echo(self, peer: str, message: wire.AppendResponse) -> bool:
         """Handle a response on the fast path if it only confirms leadership. Return whether it was handled.
 
         That is the case if it acknowledges only committed entries, as the slowest follower's response does, and there
@@ -139,18 +141,18 @@ class Followers:
             self._record_status(peer, progress, message.round, message.room)
             self._catchup.on_ack(peer, message)
 
-    def _record_status(self, peer: str, progress: Progress, number: int, room: int) -> None:
+    def _record_status(self, peer: str, progress: FollowerProgress, number: int, room: int) -> None:
         self._record_response(peer, progress, number)
         if room != progress.room:
-            self._disks.note_peer(peer, progress, Room.of(room))
+            self._disks.note_peer(peer, progress, DiskStatus.of(room))
 
-    def _record_response(self, peer: str, progress: Progress, number: int) -> None:
+    def _record_response(self, peer: str, progress: FollowerProgress, number: int) -> None:
         self._raft.note_answer(peer)
         if number > progress.round:
             progress.round = number
             self.settle_reads()
 
-    def _advance_match_index(self, peer: str, progress: Progress, message: wire.Ack) -> None:
+    def _advance_match_index(self, peer: str, progress: FollowerProgress, message: wire.AppendResponse) -> None:
         """Advance a follower's match index, which the commit rule counts."""
         progress.accept(message.next_index, message.round)
         self._raft.note_durable(peer, progress.acked)

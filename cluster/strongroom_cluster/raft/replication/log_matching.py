@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.messages import Append, LogEntry
+from strongroom_cluster.raft.messages import AppendEntries, LogEntry
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Corrections:
 ALL_CORRECTIONS: Final = Corrections()
 
 
-class OwedAck:
+class DeferredAck:
     """The AppendEntries response that is deferred until the received entries are durable."""
 
     def __init__(self) -> None:
@@ -39,8 +39,8 @@ class OwedAck:
         self.due = None
 
 
-class Verdict(NamedTuple):
-    """The result of checking an `Append` against the log.
+class MatchResult(NamedTuple):
+    """The result of checking an `AppendEntries` against the log.
 
     `verified` is the index up to which this log now matches the leader's. It is None if the consistency check failed;
     `wanted` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
@@ -54,22 +54,24 @@ class Verdict(NamedTuple):
     truncates: bool = False
 
 
-def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bool = True) -> Verdict:
-    """Check a leader's `Append` against the log."""
+def match_entries(
+    journal: RaftJournal, message: AppendEntries, *, truncates_conflicts_only: bool = True
+) -> MatchResult:
+    """Check a leader's `AppendEntries` against the log."""
     previous, term, entries = message.previous_index, message.previous_term, message.entries
     base = journal.base_index
     if previous < base:
         # Entries up to the base are committed and therefore match. Only later entries can be new.
         covered = previous + len(entries)
         if covered <= base:
-            return Verdict(verified=base)
+            return MatchResult(verified=base)
         term = entries[base - previous - 1][2]
         entries = entries[base - previous :]
         previous = base
     if previous > journal.last_index:
-        return Verdict(verified=None, wanted=journal.last_index + 1)
+        return MatchResult(verified=None, wanted=journal.last_index + 1)
     if journal.term_at(previous) != term:
-        return Verdict(verified=None, wanted=_find_term_start(journal, previous))
+        return MatchResult(verified=None, wanted=_find_term_start(journal, previous))
     if truncates_conflicts_only:
         known = 0
         while known < len(entries) and journal.term_at(entries[known][1]) == entries[known][2]:
@@ -78,7 +80,7 @@ def match(journal: RaftJournal, message: Append, *, truncates_conflicts_only: bo
             previous, term, entries = entries[known - 1][1], entries[known - 1][2], entries[known:]
     verified = entries[-1][1] if entries else previous
     truncates = previous < journal.last_index and (bool(entries) or not truncates_conflicts_only)
-    return Verdict(verified, 0, previous, term, entries, truncates)
+    return MatchResult(verified, 0, previous, term, entries, truncates)
 
 
 def _find_term_start(journal: RaftJournal, index: int) -> int:

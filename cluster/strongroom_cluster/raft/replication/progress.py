@@ -4,7 +4,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from strongroom_cluster.raft.disk.space import Room
+from strongroom_cluster.raft.disk.space import DiskStatus
 
 # In-flight limit per follower: enough for a fast network, and no more than a slow one should queue.
 WINDOW_BYTES: Final = 8 << 20
@@ -37,7 +37,7 @@ class SnapshotReader(Protocol):
 
 
 @dataclass(slots=True)
-class Outgoing:
+class OutgoingSnapshot:
     """A snapshot that is being sent to a follower."""
 
     reader: SnapshotReader
@@ -75,7 +75,7 @@ class Outgoing:
 
 
 @dataclass(slots=True)
-class Progress:
+class FollowerProgress:
     """One follower's progress. `acked` is its durable `matchIndex` in this term; `next_index` is its `nextIndex`."""
 
     next_index: int
@@ -83,8 +83,8 @@ class Progress:
     round: int = 0  # latest round that it responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
-    room: Room = Room.PLENTY  # its reported disk status
-    snapshot: Outgoing | None = None
+    room: DiskStatus = DiskStatus.PLENTY  # its reported disk status
+    snapshot: OutgoingSnapshot | None = None
     _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
     _sent_bytes: int = 0
 
@@ -96,7 +96,7 @@ class Progress:
     @property
     def is_full(self) -> bool:
         """Return whether the follower's disk is full, so that it accepts no entries."""
-        return self.room is Room.NONE
+        return self.room is DiskStatus.NONE
 
     def sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""

@@ -6,23 +6,23 @@ from typing import Any, Final, Protocol
 from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place, SnapshotWriter
-from strongroom_cluster.raft.disk.space import Room
-from strongroom_cluster.raft.events import Event
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, Outgoing, Progress
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext, SnapshotWriter
+from strongroom_cluster.raft.disk.space import DiskStatus
+from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_storage.errors import StoreFull
-from strongroom_storage.files import is_full
+from strongroom_storage.files import is_disk_full_error
 
 # Delay before requesting a snapshot again after the disk filled up: the snapshot may be as large as the disk.
-FULL_PAUSE_SECONDS: Final = 10.0
+DISK_FULL_RETRY_SECONDS: Final = 10.0
 
 # Interval between progress log lines of a long transfer.
-PROGRESS_SECONDS: Final = 5.0
+PROGRESS_INTERVAL_SECONDS: Final = 5.0
 
 
-class Node(Protocol):
+class CatchupHost(Protocol):
     """The part of the consensus core that snapshot transfers use."""
 
     @property
@@ -39,7 +39,7 @@ class Node(Protocol):
         ...
 
 
-class _Pace:
+class _ProgressTimer:
     """The start time of a transfer and the timer for its progress log lines. No I/O."""
 
     def __init__(self, began: float) -> None:
@@ -47,7 +47,7 @@ class _Pace:
 
     def is_due(self, moment: float) -> bool:
         """Return whether a progress line is due, and restart the interval if so."""
-        if moment - self._last < PROGRESS_SECONDS:
+        if moment - self._last < PROGRESS_INTERVAL_SECONDS:
             return False
         self._last = moment
         return True
@@ -61,10 +61,12 @@ class _Pace:
         return {"bytes": size, "seconds": round(self.seconds(moment), 1)}
 
 
-class Catchup:
+class SnapshotCatchup:
     """The leader's and the follower's side of a snapshot transfer. At most one window of chunks is in flight."""
 
-    def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
+    def __init__(
+        self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: CatchupHost
+    ) -> None:
         self._place = place
         self._raft = raft
         self._configuration = configuration
@@ -75,21 +77,21 @@ class Catchup:
         self._is_finishing = False
         self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # complete, waiting for the disk
         self._full_until = 0.0
-        self._outgoing_pace: dict[str, _Pace] = {}
-        self._incoming_pace = _Pace(0.0)
+        self._outgoing_pace: dict[str, _ProgressTimer] = {}
+        self._incoming_pace = _ProgressTimer(0.0)
 
     # Leader side
 
-    def send(self, peer: str, progress: Progress, number: int) -> None:
+    def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
         if progress.is_full:
             self._ask(peer, number)
             return
         outgoing = progress.snapshot
         if outgoing is None:
-            outgoing = progress.snapshot = Outgoing(self._machine.open_snapshot())
-            self._outgoing_pace[peer] = _Pace(now())
-            self._place.events.log(Event.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
+            outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
+            self._outgoing_pace[peer] = _ProgressTimer(now())
+            self._place.events.log(RaftEvent.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.note_round()
         self._send_parts(peer, outgoing, number)
@@ -100,7 +102,7 @@ class Catchup:
         term = self._place.journal.term_at(index) or 0
         self._place.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
 
-    def _send_parts(self, peer: str, outgoing: Outgoing, number: int) -> None:
+    def _send_parts(self, peer: str, outgoing: OutgoingSnapshot, number: int) -> None:
         reader = outgoing.reader
         is_first = True
         while outgoing.may_send or is_first:
@@ -123,11 +125,11 @@ class Catchup:
         if outgoing.acknowledge(message.offset):
             pace = self._outgoing_pace[peer]
             if pace.is_due(now()):
-                self._place.events.log(Event.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now()))
+                self._place.events.log(RaftEvent.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now()))
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
 
-    def caught_up(self, peer: str, progress: Progress) -> None:
+    def caught_up(self, peer: str, progress: FollowerProgress) -> None:
         """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
         outgoing = progress.snapshot
         progress.end_snapshot()
@@ -135,7 +137,7 @@ class Catchup:
         if outgoing is not None and pace is not None and outgoing.is_all_sent:
             self._place.stats.snapshots_sent += 1
             self._place.stats.snapshot_send_seconds.observe(pace.seconds(now()))
-            self._place.events.log(Event.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
+            self._place.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
 
     # Follower side
 
@@ -158,7 +160,7 @@ class Catchup:
                 return
             incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
             self._incoming_from = peer
-            self._incoming_pace = _Pace(now())
+            self._incoming_pace = _ProgressTimer(now())
         if self._is_finishing:
             self._request_offset(peer, part, incoming.stored)
             return
@@ -180,11 +182,11 @@ class Catchup:
             pace, moment = self._incoming_pace, now()
             if pace.is_due(moment):
                 fields = pace.fields(incoming.stored, moment)
-                self._place.events.log(Event.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
+                self._place.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        room = self._place.space.room if self._full_until <= now() else Room.NONE
+        room = self._place.space.room if self._full_until <= now() else DiskStatus.NONE
         self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
 
     def _abandon_snapshot(
@@ -193,10 +195,10 @@ class Catchup:
         """Discard an unusable snapshot. The leader resends it, after a delay if the disk was full."""
         self._incoming = None
         incoming.close()
-        if isinstance(error, JournalFull) or is_full(error):
-            self._full_until = now() + FULL_PAUSE_SECONDS
+        if isinstance(error, JournalFull) or is_disk_full_error(error):
+            self._full_until = now() + DISK_FULL_RETRY_SECONDS
         why = str(error) or repr(error)
-        self._place.events.log(Event.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
+        self._place.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
         self._request_offset(peer, part, 0)
 
     def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
@@ -212,7 +214,7 @@ class Catchup:
             self._raft.learn_commit(index)
             self._node.wake()
         known = min(self._raft.commit_index, self._place.journal.durable_index)
-        self._send_response(peer, wire.Ack(part.term, known + 1, True, part.round))
+        self._send_response(peer, wire.AppendResponse(part.term, known + 1, True, part.round))
         return True
 
     def _on_snapshot_finished(
@@ -250,9 +252,9 @@ class Catchup:
         self._place.stats.snapshots_received += 1
         self._place.stats.snapshot_receive_seconds.observe(self._incoming_pace.seconds(now()))
         fields = self._incoming_pace.fields(incoming.offset, now())
-        self._place.events.log(Event.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
+        self._place.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
         if part.term == self._raft.term:
-            self._send_response(peer, wire.Ack(part.term, part.state_index + 1, True, part.round))
+            self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))
         self._node.wake()
 
     def lost(self, peer: str) -> None:
@@ -268,6 +270,6 @@ class Catchup:
         if incoming is not None:
             incoming.close()
 
-    def _send_response(self, peer: str, message: wire.Ack | wire.SnapshotAck) -> None:
+    def _send_response(self, peer: str, message: wire.AppendResponse | wire.SnapshotAck) -> None:
         if message.term == self._raft.term:
             self._place.network.send(peer, message)

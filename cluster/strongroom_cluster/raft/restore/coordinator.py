@@ -16,13 +16,13 @@ from typing import Final, NamedTuple, Protocol
 import structlog
 from msgspec import structs
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.configuration import Configuration
-from strongroom_cluster.raft.context import Place, StageWriter
-from strongroom_cluster.raft.replication.progress import Outgoing, Progress
-from strongroom_cluster.raft.syncobj import Library
+from strongroom_cluster.raft.configuration import ClusterConfiguration
+from strongroom_cluster.raft.context import RaftContext, StageWriter
+from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 _log = structlog.get_logger("strongroom.raft")
 
@@ -32,21 +32,21 @@ PART_BYTES: Final = 64 << 10
 WINDOW_BYTES: Final = 8 * PART_BYTES
 
 # A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte in less.
-IDLE_SECONDS_MAX: Final = 60.0
+IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
 # has not responded for `QUIET_ROUNDS_MAX` rounds.
-STRAGGLER_SECONDS_MAX: Final = 300.0
+STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
 QUIET_ROUNDS_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
-REFUSED_SECONDS: Final = 5.0
+REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
-FORGOTTEN_SECONDS: Final = 600.0
+STAGED_TTL_SECONDS: Final = 600.0
 
-Settled = Callable[[int | None], None]
+RestoreCallback = Callable[[int | None], None]
 
 
-class Node(Protocol):
+class RestoreHost(Protocol):
     """The part of the consensus core that a restore uses."""
 
     @property
@@ -59,30 +59,30 @@ class Node(Protocol):
         """Return whether entries may be appended now."""
         ...
 
-    def append(self, data: bytes, settled: Settled) -> int:
+    def append(self, data: bytes, settled: RestoreCallback) -> int:
         """Append an entry and return its index."""
         ...
 
 
-class _Order(NamedTuple):
+class _RestoreRequest(NamedTuple):
     """A restore that was requested on this node and is not in the log yet."""
 
     stage: bytes
     term: int
-    settled: Settled
+    settled: RestoreCallback
     appended: Callable[[int], None]
     failed: Callable[[str], None]
 
 
 @dataclass(slots=True)
-class _Sending:
+class _OutgoingState:
     stage: bytes
-    outgoing: Outgoing
+    outgoing: OutgoingSnapshot
     quiet_rounds: int = 0  # rounds without a response
 
 
 @dataclass(slots=True)
-class _Incoming:
+class _IncomingState:
     stage: bytes
     peer: str
     term: int
@@ -92,22 +92,24 @@ class _Incoming:
     is_finishing: bool = False
 
 
-class Restoration:
+class RestoreCoordinator:
     """Both sides of a restore: the leader distributes a state and the followers stage it."""
 
-    def __init__(self, place: Place, raft: Library, configuration: Configuration, node: Node) -> None:
+    def __init__(
+        self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: RestoreHost
+    ) -> None:
         self._place = place
         self._raft = raft
         self._configuration = configuration
         self._stages = place.machine.stages
         self._node = node
-        self._order: _Order | None = None
+        self._order: _RestoreRequest | None = None
         self._moved = 0.0  # when a node last made progress
         self._majority_since: float | None = None
-        self._sending: dict[str, _Sending] = {}
+        self._sending: dict[str, _OutgoingState] = {}
         self._holders: dict[str, set[bytes]] = {}
         self._refused: dict[str, float] = {}
-        self._incoming: _Incoming | None = None
+        self._incoming: _IncomingState | None = None
         self._heard = now()
 
     # Interface for the core
@@ -118,20 +120,20 @@ class Restoration:
         return self._order is not None or bool(self._place.journal.restores)
 
     def begin(
-        self, stage: bytes, settled: Settled, appended: Callable[[int], None], failed: Callable[[str], None]
+        self, stage: bytes, settled: RestoreCallback, appended: Callable[[int], None], failed: Callable[[str], None]
     ) -> None:
         """Start restoring a staged state.
 
         On failure, `failed` is called with the reason and the state stays unchanged. Otherwise `appended` is called
-        with the entry's index, and `settled` once the outcome is known. Raises ProposalRefused.
+        with the entry's index, and `settled` once the outcome is known. Raises ProposalRejected.
         """
         if not self._node.may_propose:
-            raise ProposalRefused("this node does not lead")
+            raise ProposalRejected("this node does not lead")
         if self.is_under_way:
-            raise ProposalRefused("another snapshot is being restored")
+            raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
-            raise ProposalRefused("nothing is staged under this id")
-        self._order = _Order(stage, self._raft.term, settled, appended, failed)
+            raise ProposalRejected("nothing is staged under this id")
+        self._order = _RestoreRequest(stage, self._raft.term, settled, appended, failed)
         self._moved = self._heard = now()
         self._majority_since = None
         self._refused.clear()
@@ -155,7 +157,7 @@ class Restoration:
             self._stop_sending(peer)
         if self._order is not None:
             self._advance_restore(self._order, moment)
-        if moment - self._heard > FORGOTTEN_SECONDS:
+        if moment - self._heard > STAGED_TTL_SECONDS:
             self._heard = moment
             self.tidy()
 
@@ -169,7 +171,7 @@ class Restoration:
             self._drop_incoming()
         self._stages.keep(needed)
 
-    def _advance_restore(self, order: _Order, moment: float) -> None:
+    def _advance_restore(self, order: _RestoreRequest, moment: float) -> None:
         members = self._configuration.members
         voters = set(members.voters)
         held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
@@ -182,14 +184,14 @@ class Restoration:
                 peer in members and sending.stage == order.stage and sending.quiet_rounds <= QUIET_ROUNDS_MAX
                 for peer, sending in self._sending.items()
             )
-            if is_worth_waiting and moment - self._majority_since < STRAGGLER_SECONDS_MAX:
+            if is_worth_waiting and moment - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
                 return
             self._order = None
             _log.info("restoring", node=self._place.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
             self.end(f"too many nodes cannot keep the snapshot, see their logs: {', '.join(sorted(self._refused))}")
-        elif moment - self._moved > IDLE_SECONDS_MAX:
+        elif moment - self._moved > IDLE_TIMEOUT_SECONDS:
             self.end(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
 
     # Leader side
@@ -229,7 +231,7 @@ class Restoration:
         held = self._holders.get(peer, ())
         return all(at != index or stage in held for at, stage in self._place.journal.restores)
 
-    def send(self, peer: str, progress: Progress, number: int) -> None:
+    def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
         stage = self._find_missing_stage(peer, progress)
         sending = self._sending.get(peer)
@@ -239,16 +241,16 @@ class Restoration:
         if stage is None:
             return
         if sending is None:
-            sending = self._sending[peer] = _Sending(stage, Outgoing(self._stages.open(stage)))
+            sending = self._sending[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
             sending.quiet_rounds += 1
             sending.outgoing.note_round()
         self._send_parts(peer, sending, number)
 
-    def _find_missing_stage(self, peer: str, progress: Progress) -> bytes | None:
+    def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._place.journal.base_index:
             return None  # it is receiving a snapshot, which must precede the log entries
-        if now() - self._refused.get(peer, float("-inf")) < REFUSED_SECONDS:
+        if now() - self._refused.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
         wanted = [stage for _, stage in self._place.journal.restores]
         if self._order is not None:
@@ -256,7 +258,7 @@ class Restoration:
         held = self._holders.get(peer, ())
         return next((stage for stage in wanted if stage not in held and self._stages.has(stage)), None)
 
-    def _send_parts(self, peer: str, sending: _Sending, number: int) -> None:
+    def _send_parts(self, peer: str, sending: _OutgoingState, number: int) -> None:
         outgoing = sending.outgoing
         while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
             data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
@@ -299,7 +301,7 @@ class Restoration:
 
     # Follower side
 
-    def admit(self, peer: str, message: wire.Append) -> wire.Append:
+    def admit(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for at, (data, index, _) in enumerate(message.entries):
             if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
@@ -336,7 +338,7 @@ class Restoration:
                 self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
                 return
             self.tidy()
-            incoming = self._incoming = _Incoming(part.stage, peer, part.term, self._stages.receive(part.stage))
+            incoming = self._incoming = _IncomingState(part.stage, peer, part.term, self._stages.receive(part.stage))
         if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
             self._request_next_part(peer, part, incoming)
             return
@@ -352,7 +354,7 @@ class Restoration:
             self._incoming = None
 
     def _on_part_stored(
-        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+        self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return
@@ -365,7 +367,7 @@ class Restoration:
             incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
 
     def _on_stage_finished(
-        self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException | None
+        self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return
@@ -376,13 +378,13 @@ class Restoration:
         _log.info("snapshot staged", node=self._place.name, leader=peer)
         self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
 
-    def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _Incoming, error: BaseException) -> None:
+    def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException) -> None:
         self._incoming = None
         incoming.writer.close()
         _log.warning("snapshot not staged", node=self._place.name, leader=peer, reason=str(error))
         self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
 
-    def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _Incoming) -> None:
+    def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
         """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
         self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
 

@@ -16,24 +16,24 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.checkpoint import PREFIX, checkpoints, make_checkpoint
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, create_checkpoint, list_checkpoints
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
-from strongroom_cluster.raft.restore.intent import declare, declared
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.raft.restore.intent import read_intent, write_intent
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StorageError
-from strongroom_storage.files import sync_folder
+from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("strongroom.store")
 
 # Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
-DRAFT: Final = "new-snapshot"
+DRAFT_DIRECTORY: Final = "new-snapshot"
 _CHECKPOINT: Final = "checkpoint"
 _LIVE: Final = "live"
 _JOURNAL: Final = "journal"
@@ -45,16 +45,16 @@ _INTENT: Final = "installing"
 class RaftFileJournal(FileJournal):
     """The journal of a cluster node, under `folder`. Resetting it completes a snapshot installation."""
 
-    def __init__(self, folder: Folder, *, trusted_index: int, rewrite: bool) -> None:
+    def __init__(self, folder: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
         self._intent = folder.path / _INTENT
-        self._draft = folder.path / DRAFT
+        self._draft = folder.path / DRAFT_DIRECTORY
         super().__init__(folder.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
         self.exchange(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
         self._intent.unlink()
-        sync_folder(self._intent.parent)
+        sync_directory(self._intent.parent)
 
     def begin_behind(self, store: LMDBBackend, index: int) -> None:
         """Reset the journal at startup if it ends before `index`, which the store has already applied.
@@ -62,35 +62,35 @@ class RaftFileJournal(FileJournal):
         The checkpoint is created first, so that the next start can repeat this after a crash.
         """
         folder = self._intent.parent
-        if index not in checkpoints(folder):
+        if index not in list_checkpoints(folder):
             snapshot = store.snapshot()
             try:
-                make_checkpoint(folder, snapshot, index, lambda: False)
+                create_checkpoint(folder, snapshot, index, lambda: False)
             finally:
                 snapshot.release()
         _log.warning("journal ends before the store, it begins anew", last_index=self.last_index, applied_index=index)
         super().reset(index)
 
 
-def finish_installation(folder: Folder) -> None:
+def finish_installation(folder: StoreDirectory) -> None:
     """Complete an installation that a crash interrupted after its intent was written. Call at startup.
 
-    A partially received snapshot is deleted; the leader resends it. Raises JournalDamaged.
+    A partially received snapshot is deleted; the leader resends it. Raises JournalCorrupt.
     """
     intent = folder.path / _INTENT
     if intent.exists():
         _resume_installation(folder, intent)
-    shutil.rmtree(folder.path / DRAFT, ignore_errors=True)
+    shutil.rmtree(folder.path / DRAFT_DIRECTORY, ignore_errors=True)
 
 
-def _resume_installation(folder: Folder, intent: Path) -> None:
+def _resume_installation(folder: StoreDirectory, intent: Path) -> None:
     try:
-        index = declared(intent)
+        index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
-        raise JournalDamaged(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+        raise JournalCorrupt(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
     _place_checkpoint(folder.path, index)
-    if index not in checkpoints(folder.path):
-        raise JournalDamaged(f"{intent} names a checkpoint that is not there; let the node rejoin with an empty folder")
+    if index not in list_checkpoints(folder.path):
+        raise JournalCorrupt(f"{intent} names a checkpoint that is not there; let the node rejoin with an empty folder")
     for path in sorted(folder.journal.glob("*.log"), reverse=True):
         path.unlink()
     journal = FileJournal(folder.journal)
@@ -98,47 +98,47 @@ def _resume_installation(folder: Folder, intent: Path) -> None:
     journal.close()
     shutil.rmtree(folder.live, ignore_errors=True)
     (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-    sync_folder(folder.path)
+    sync_directory(folder.path)
     intent.unlink()
-    sync_folder(folder.path)
+    sync_directory(folder.path)
     _log.info("snapshot installed after all", index=index)
 
 
 def _place_checkpoint(folder: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
-    draft, target = folder / DRAFT, folder / f"{PREFIX}{index:020d}"
+    draft, target = folder / DRAFT_DIRECTORY, folder / f"{CHECKPOINT_PREFIX}{index:020d}"
     if (draft / _CHECKPOINT / DATA_FILE).exists():
         if target.exists():
             target.rename(draft / _OLD_CHECKPOINT)
         (draft / _CHECKPOINT).rename(target)
-        sync_folder(folder)
+        sync_directory(folder)
 
 
 class FileSnapshots:
     """Snapshots of a durable store."""
 
-    def __init__(self, folder: Folder, backend: LMDBBackend, machine: StateMachine) -> None:
+    def __init__(self, folder: StoreDirectory, backend: LMDBBackend, machine: StateMachine) -> None:
         self._folder = folder.path
         self._backend = backend
         self._machine = machine
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
 
-    def open_reader(self) -> StreamReader:
+    def open_reader(self) -> SnapshotStreamReader:
         """Open a reader on the current state."""
         machine = self._machine
         moment = self._backend.moment()
-        return StreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
+        return SnapshotStreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
-    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileWriter":
+    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileSnapshotWriter":
         """Open a writer for an incoming snapshot."""
-        return FileWriter(self._folder, self._backend, self._executor, index, term, installed)
+        return FileSnapshotWriter(self._folder, self._backend, self._executor, index, term, installed)
 
     def close(self) -> None:
         """Wait for the background thread to finish."""
         self._executor.shutdown(wait=True)
 
 
-class FileWriter:
+class FileSnapshotWriter:
     """An incoming snapshot. A background thread writes its records in order."""
 
     def __init__(
@@ -156,8 +156,8 @@ class FileWriter:
         self._backend = backend
         self._executor = executor
         self._installed = installed
-        self._parser = Parser()
-        self._draft = folder / DRAFT
+        self._parser = SnapshotParser()
+        self._draft = folder / DRAFT_DIRECTORY
         self._store: LMDBBackend | None = None
         self.failure: BaseException | None = None
         executor.submit(self._begin)
@@ -182,7 +182,7 @@ class FileWriter:
 
         Raises StoreFull without changing anything if there is no space for the intent.
         """
-        declare(self._folder / _INTENT, self.index)
+        write_intent(self._folder / _INTENT, self.index)
         _place_checkpoint(self._folder, self.index)
         retired = self._backend.adopt(self._draft / _LIVE / DATA_FILE)
         self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
@@ -243,7 +243,7 @@ class FileWriter:
         empty.reset(self.index)
         empty.close()
         for folder in (checkpoint, live, journal, self._draft):
-            sync_folder(folder)
+            sync_directory(folder)
 
     def _discard_draft(self) -> None:
         if self._store is not None:
@@ -253,7 +253,7 @@ class FileWriter:
 
     def _delete_replaced_files(self) -> None:
         shutil.rmtree(self._draft, ignore_errors=True)
-        for index, path in checkpoints(self._folder).items():
+        for index, path in list_checkpoints(self._folder).items():
             if index < self.index:
                 shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint
 
@@ -265,10 +265,12 @@ class MemorySnapshots:
         self._backend = backend
         self._machine = machine
 
-    def open_reader(self) -> StreamReader:
+    def open_reader(self) -> SnapshotStreamReader:
         """Open a reader on the current state."""
         machine = self._machine
-        return StreamReader(self._backend.moment(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
+        return SnapshotStreamReader(
+            self._backend.moment(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES
+        )
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "MemoryWriter":
         """Open a writer for an incoming snapshot."""
@@ -283,7 +285,7 @@ class MemoryWriter:
         self._term = term
         self._backend = backend
         self._installed = installed
-        self._parser = Parser()
+        self._parser = SnapshotParser()
         self._records: list[tuple[bytes, bytes]] = []
         self.failure: BaseException | None = None
 

@@ -19,7 +19,7 @@ from zlib import crc32
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.join import JoinRefused, require_address
+from strongroom_cluster.join import JoinRejected, validate_address
 from strongroom_cluster.raft.membership import (
     MEMBERS_MAX,
     Members,
@@ -29,15 +29,15 @@ from strongroom_cluster.raft.membership import (
 )
 from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
-from strongroom_storage.files import replace_file, sync_folder
+from strongroom_storage.files import replace_file, sync_directory
 
 _log = structlog.get_logger("strongroom.raft")
 
-PEERS: Final = "peers.json"
-APPLIED: Final = "peers.json.applied"
+PEERS_FILE: Final = "peers.json"
+APPLIED_PEERS_FILE: Final = "peers.json.applied"
 # Next to the log, or in `raft/` under the configured path, where Vault expects it.
-_PLACES: Final = (Path(PEERS), Path("raft", PEERS))
-RESCUE: Final = "rescue"
+_PLACES: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
+RECOVERY_FILE: Final = "rescue"
 
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
@@ -45,12 +45,12 @@ _CRC_BYTES: Final = 4
 _KEYS: Final = frozenset({"id", "address", "non_voter"})
 
 
-class RescueRefused(ClusterError):
+class QuorumRecoveryRejected(ClusterError):
     """A recovery is not possible. The message names the file and the problem."""
 
 
 @dataclass(frozen=True, slots=True)
-class Rescue:
+class QuorumRecovery:
     """A configuration that overrides the log's for as long as that has generation `replaced` or older."""
 
     members: Members
@@ -61,84 +61,88 @@ class Rescue:
         return members.generation > self.replaced
 
 
-def find_peers(folder: Path) -> Path | None:
-    """Return the path of `peers.json`, or None if there is none. Raises RescueRefused if there are two."""
+def find_peers_file(folder: Path) -> Path | None:
+    """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
     found = [folder / place for place in _PLACES if (folder / place).exists()]
     if len(found) > 1:
-        raise RescueRefused(f"there are both {found[0]} and {found[1]}: keep one")
+        raise QuorumRecoveryRejected(f"there are both {found[0]} and {found[1]}: keep one")
     return found[0] if found else None
 
 
-def read_peers(path: Path, node_id: str) -> Members:
-    """Parse `peers.json`. Raises RescueRefused unless it is valid and includes this node."""
+def parse_peers_file(path: Path, node_id: str) -> Members:
+    """Parse `peers.json`. Raises QuorumRecoveryRejected unless it is valid and includes this node."""
     if path.stat().st_size > PEERS_BYTES_MAX:
-        raise RescueRefused(f"{path} is larger than {PEERS_BYTES_MAX} bytes")
+        raise QuorumRecoveryRejected(f"{path} is larger than {PEERS_BYTES_MAX} bytes")
     try:
         peers = json.loads(path.read_bytes())
     except (ValueError, RecursionError) as error:
-        raise RescueRefused(f"{path} is no JSON: {error}") from error
+        raise QuorumRecoveryRejected(f"{path} is no JSON: {error}") from error
     if not isinstance(peers, list) or not 0 < len(peers) <= MEMBERS_MAX:
-        raise RescueRefused(f'{path} must be a list of 1 to {MEMBERS_MAX} objects {{"id", "address", "non_voter"}}')
+        raise QuorumRecoveryRejected(
+            f'{path} must be a list of 1 to {MEMBERS_MAX} objects {{"id", "address", "non_voter"}}'
+        )
     voters: dict[str, str] = {}
     learners: dict[str, str] = {}
     for number, peer in enumerate(peers, 1):
         name, address, is_voter = _parse_peer(path, number, peer)
         if name in voters or name in learners or address in {*voters.values(), *learners.values()}:
-            raise RescueRefused(f"{path}: entry {number} has the id or the address of another one")
+            raise QuorumRecoveryRejected(f"{path}: entry {number} has the id or the address of another one")
         (voters if is_voter else learners)[name] = address
     if node_id not in voters and node_id not in learners:
-        raise RescueRefused(f'{path} does not name this node, "{node_id}"')
+        raise QuorumRecoveryRejected(f'{path} does not name this node, "{node_id}"')
     if not voters:
-        raise RescueRefused(f"{path}: somebody must vote")
+        raise QuorumRecoveryRejected(f"{path}: somebody must vote")
     try:
         return Members(voters, learners)
     except MembersInvalid as error:
-        raise RescueRefused(f"{path}: {error}") from error
+        raise QuorumRecoveryRejected(f"{path}: {error}") from error
 
 
 def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
-    """Return an entry's node ID, its address and whether it is a voter. Raises RescueRefused."""
+    """Return an entry's node ID, its address and whether it is a voter. Raises QuorumRecoveryRejected."""
     match peer:
         case dict() if unknown := sorted(peer.keys() - _KEYS):
-            raise RescueRefused(
+            raise QuorumRecoveryRejected(
                 f"{path}: entry {number} has the unknown key {json.dumps(unknown[0][:64])};"
                 ' the keys are "id", "address" and "non_voter"'
             )
         case {"id": str(name), "address": str(address)} if name:
             is_non_voter = peer.get("non_voter", False)
         case _:
-            raise RescueRefused(
+            raise QuorumRecoveryRejected(
                 f'{path}: entry {number} must be an object with "id" and "address", both text, and perhaps "non_voter"'
             )
     if not isinstance(is_non_voter, bool):
-        raise RescueRefused(f'{path}: "non_voter" of entry {number} must be true or false')
+        raise QuorumRecoveryRejected(f'{path}: "non_voter" of entry {number} must be true or false')
     try:
-        require_address(address)
-    except JoinRefused as error:
-        raise RescueRefused(f"{path}: the address of entry {number}: {error}") from error
+        validate_address(address)
+    except JoinRejected as error:
+        raise QuorumRecoveryRejected(f"{path}: the address of entry {number}: {error}") from error
     return name, address, not is_non_voter
 
 
-def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
+def begin_quorum_recovery(folder: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
     """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
     `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
-    is safe. Raises RescueRefused.
+    is safe. Raises QuorumRecoveryRejected.
     """
-    path = find_peers(folder)
+    path = find_peers_file(folder)
     if path is None:
         return
-    members = read_peers(path, node_id)
+    members = parse_peers_file(path, node_id)
     if not known.voters:
-        raise RescueRefused(f"{path}: this node has no data of a cluster that could be recovered; remove the file")
+        raise QuorumRecoveryRejected(
+            f"{path}: this node has no data of a cluster that could be recovered; remove the file"
+        )
     # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
     # node may not have.
     generation = max(known.generation + 1, int(now))
     members = Members(members.voters, members.learners, generation, known.format)
     body = codec.pack([_FORMAT, encode_members(members), known.generation])
-    replace_file(folder / RESCUE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
-    path.replace(path.with_name(APPLIED))
-    sync_folder(path.parent)
+    replace_file(folder / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
+    path.replace(path.with_name(APPLIED_PEERS_FILE))
+    sync_directory(path.parent)
     _log.warning(
         "members replaced by an operator",
         file=str(path),
@@ -149,12 +153,13 @@ def begin_rescue(folder: Path, node_id: str, known: Members, last_index: int, no
     )
 
 
-def load_rescue(folder: Path, stored: Members) -> Rescue | None:
+def load_quorum_recovery(folder: Path, stored: Members) -> QuorumRecovery | None:
     """Return the recovery in progress, or None if there is none or the stored configuration supersedes it.
 
-    Raises RescueRefused if its file is corrupt: without it, this node would revert to members that no longer exist.
+    Raises QuorumRecoveryRejected if its file is corrupt: without it, this node would revert to members that no longer
+    exist.
     """
-    path = folder / RESCUE
+    path = folder / RECOVERY_FILE
     try:
         content = path.read_bytes()
     except FileNotFoundError:
@@ -164,21 +169,21 @@ def load_rescue(folder: Path, stored: Members) -> Rescue | None:
         is_whole = int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body)
         match codec.unpack(body) if is_whole else None:
             case [version, bytes(members), int(replaced)] if version == _FORMAT:
-                rescue = Rescue(decode_members(members), replaced)
+                rescue = QuorumRecovery(decode_members(members), replaced)
             case _:
-                raise RescueRefused(
-                    f"{path} is damaged; write {PEERS} again, or let the node rejoin with an empty folder"
+                raise QuorumRecoveryRejected(
+                    f"{path} is damaged; write {PEERS_FILE} again, or let the node rejoin with an empty folder"
                 )
     except (StorageError, MembersInvalid) as error:
-        raise RescueRefused(f"{path} is damaged; write {PEERS} again") from error
+        raise QuorumRecoveryRejected(f"{path} is damaged; write {PEERS_FILE} again") from error
     if rescue.is_over(stored):
-        end_rescue(folder)
+        end_quorum_recovery(folder)
         return None
     return rescue
 
 
-def end_rescue(folder: Path) -> None:
+def end_quorum_recovery(folder: Path) -> None:
     """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
-    (folder / RESCUE).unlink(missing_ok=True)
-    sync_folder(folder)
+    (folder / RECOVERY_FILE).unlink(missing_ok=True)
+    sync_directory(folder)
     _log.info("members replaced by an operator are in the log")

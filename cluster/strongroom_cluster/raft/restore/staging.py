@@ -15,22 +15,22 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
-from strongroom_cluster.checkpoint import PREFIX, checkpoints
-from strongroom_cluster.errors import ClusterError, JournalDamaged
+from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
+from strongroom_cluster.errors import ClusterError, JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES
 from strongroom_cluster.raft.membership import MEMBERS_KEY
 from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
-from strongroom_cluster.raft.restore.intent import declare, declared
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, StreamReader
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.raft.restore.intent import read_intent, write_intent
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
 from strongroom_storage.errors import StoreFull
-from strongroom_storage.files import sync_folder
+from strongroom_storage.files import sync_directory
 
-STAGED: Final = "staged"
+STAGED_DIRECTORY: Final = "staged"
 INTENT: Final = "restoring"
 _CHECKPOINT: Final = "checkpoint"
 _LIVE: Final = "live"
@@ -44,19 +44,19 @@ SPARE_BYTES: Final = 1 << 30
 _STRIDE_BYTES: Final = 16 << 20
 
 _APPLIED: Final = Struct(">QQ")
-Stored = Callable[[BaseException | None], None]
+StoredCallback = Callable[[BaseException | None], None]
 
 
-class StageRefused(ClusterError):
+class StagingRejected(ClusterError):
     """A state cannot be staged on this node. The message gives the reason."""
 
 
-def finish_restoration(folder: Folder) -> None:
+def finish_interrupted_restore(folder: StoreDirectory) -> None:
     """Complete a restore that a crash interrupted and delete partially staged states. Call at startup.
 
-    Raises JournalDamaged.
+    Raises JournalCorrupt.
     """
-    staged = folder.path / STAGED
+    staged = folder.path / STAGED_DIRECTORY
     for name in (_RECEIVED, BUILT):
         shutil.rmtree(staged / name, ignore_errors=True)
     (staged / UPLOAD).unlink(missing_ok=True)
@@ -64,22 +64,22 @@ def finish_restoration(folder: Folder) -> None:
     if not intent.exists():
         return
     try:
-        index = declared(intent)
+        index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
-        raise JournalDamaged(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
-    if index in checkpoints(folder.path):
+        raise JournalCorrupt(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+    if index in list_checkpoints(folder.path):
         shutil.rmtree(folder.live, ignore_errors=True)
         (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-        sync_folder(folder.path)
+        sync_directory(folder.path)
     intent.unlink()
-    sync_folder(folder.path)
+    sync_directory(folder.path)
 
 
 def require_space(folder: Path, needed_bytes: int = 0) -> None:
-    """Raise StageRefused unless writing `needed_bytes` would leave enough space for the journal."""
+    """Raise StagingRejected unless writing `needed_bytes` would leave enough space for the journal."""
     free = shutil.disk_usage(folder).free
     if free - needed_bytes < SPARE_BYTES:
-        raise StageRefused(
+        raise StagingRejected(
             f"there is not enough space in {folder}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
             f" and {SPARE_BYTES >> 20} MiB must stay free"
         )
@@ -87,11 +87,11 @@ def require_space(folder: Path, needed_bytes: int = 0) -> None:
 
 @contextmanager
 def _translate_store_full() -> Iterator[None]:
-    """Translate StoreFull to StageRefused. A quota can allow less than the disk's free space."""
+    """Translate StoreFull to StagingRejected. A quota can allow less than the disk's free space."""
     try:
         yield
     except StoreFull as error:
-        raise StageRefused(str(error)) from error
+        raise StagingRejected(str(error)) from error
 
 
 class StageDraft:
@@ -107,14 +107,14 @@ class StageDraft:
         self._since_look = _STRIDE_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
-        """Append records, which must be in key order. Raises StageRefused if the disk fills up."""
+        """Append records, which must be in key order. Raises StagingRejected if the disk fills up."""
         self._look()
         with _translate_store_full():
             self.store.append(records)
         self._since_look += sum([len(key) + len(record) for key, record in records])
 
     def put(self, changes: Iterable[Change]) -> None:
-        """Write a few records in any key order. Raises StageRefused if the disk fills up."""
+        """Write a few records in any key order. Raises StagingRejected if the disk fills up."""
         self._look()
         with _translate_store_full():
             self.store.apply(list(changes))
@@ -130,7 +130,7 @@ class StageDraft:
         return shutil.disk_usage(self.folder).free
 
     def finish(self) -> None:
-        """Create and sync both copies. Raises StageRefused if the disk fills up."""
+        """Create and sync both copies. Raises StagingRejected if the disk fills up."""
         self.store.sync()
         self.store.close()
         file = self.folder / _CHECKPOINT / DATA_FILE
@@ -138,8 +138,8 @@ class StageDraft:
         require_space(self.folder, file.stat().st_size)
         copy_file(file, self.folder / _LIVE / DATA_FILE)
         for part in (_CHECKPOINT, _LIVE):
-            sync_folder(self.folder / part)
-        sync_folder(self.folder)
+            sync_directory(self.folder / part)
+        sync_directory(self.folder)
 
     def discard(self) -> None:
         """Delete the draft. Idempotent."""
@@ -147,17 +147,17 @@ class StageDraft:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-class FileStages:
+class FileStagedStates:
     """A node's staged states. Used on the event loop thread; copying and receiving run on a background thread."""
 
-    def __init__(self, folder: Folder, backend: LMDBBackend) -> None:
+    def __init__(self, folder: StoreDirectory, backend: LMDBBackend) -> None:
         self._folder = folder.path
-        self.folder = folder.path / STAGED
+        self.folder = folder.path / STAGED_DIRECTORY
         self.folder.mkdir(mode=0o700, exist_ok=True)
         self._backend = backend
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="stage")
         self._held = {bytes.fromhex(path.name) for path in self.folder.iterdir() if _is_id(path.name)}
-        self._open: dict[bytes, _Shared] = {}
+        self._open: dict[bytes, _SharedStore] = {}
 
     def close(self) -> None:
         """Close the open states and wait for the background thread to finish."""
@@ -175,14 +175,14 @@ class FileStages:
         """Open a writer for an incoming state."""
         return StageReceiver(self, stage, self._executor)
 
-    def open(self, stage: bytes) -> StreamReader:
+    def open(self, stage: bytes) -> SnapshotStreamReader:
         """Open a staged state for sending to a peer."""
         shared = self._open.get(stage)
         if shared is None:
-            shared = self._open[stage] = _Shared(
+            shared = self._open[stage] = _SharedStore(
                 self.folder / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
             )
-        return StreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
+        return SnapshotStreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
     def keep(self, stages: set[bytes]) -> None:
         """Delete all staged states except `stages`."""
@@ -194,7 +194,7 @@ class FileStages:
     def adopt(self, draft: StageDraft, stage: bytes) -> None:
         """Store a finished draft under the ID `stage`."""
         draft.folder.rename(self.folder / stage.hex())
-        sync_folder(self.folder)
+        sync_directory(self.folder)
         self._held.add(stage)
 
     def install(self, stage: bytes, index: int, term: int) -> None:
@@ -206,15 +206,15 @@ class FileStages:
         self._close_stage(stage)
         source = self.folder / stage.hex()
         for part in (_CHECKPOINT, _LIVE):
-            complete(source / part, self._backend, index, term)
-        declare(self._folder / INTENT, index)
-        target = self._folder / f"{PREFIX}{index:020d}"
+            write_restore_metadata(source / part, self._backend, index, term)
+        write_intent(self._folder / INTENT, index)
+        target = self._folder / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
         (source / _CHECKPOINT).rename(target)
-        sync_folder(self._folder)
+        sync_directory(self._folder)
         retired = self._backend.adopt(source / _LIVE / DATA_FILE)
         (self._folder / INTENT).unlink()
-        sync_folder(self._folder)
+        sync_directory(self._folder)
         self._held.discard(stage)
         self._executor.submit(_delete_replaced_files, self._folder, source, retired, index)
 
@@ -227,7 +227,7 @@ class FileStages:
         self._open.pop(stage, None)
 
 
-class _Shared:
+class _SharedStore:
     """A staged store shared by several readers, because LMDB opens a file once per process. `closed` is called once."""
 
     def __init__(self, folder: Path, closed: Callable[[], None]) -> None:
@@ -236,10 +236,10 @@ class _Shared:
         self._readers = 0
         self._is_open = True
 
-    def moment(self) -> "_SharedMoment":
+    def moment(self) -> "_SharedReadView":
         """Return a view of the store for one reader."""
         self._readers += 1
-        return _SharedMoment(self._store, self._release_reader)
+        return _SharedReadView(self._store, self._release_reader)
 
     def _release_reader(self) -> None:
         self._readers -= 1
@@ -254,7 +254,7 @@ class _Shared:
             self._closed()
 
 
-class _SharedMoment:
+class _SharedReadView:
     def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
         self._moment = store.moment()
         self.items = self._moment.items
@@ -270,19 +270,19 @@ class _SharedMoment:
 class StageReceiver:
     """Receives and stages a state from another node."""
 
-    def __init__(self, stages: FileStages, stage: bytes, executor: ThreadPoolExecutor) -> None:
+    def __init__(self, stages: FileStagedStates, stage: bytes, executor: ThreadPoolExecutor) -> None:
         self._stages = stages
         self._stage = stage
         self._executor = executor
-        self._parser = Parser()
+        self._parser = SnapshotParser()
         self._draft: StageDraft | None = None
         self._is_closed = False
 
-    def write(self, data: bytes, stored: Stored) -> None:
+    def write(self, data: bytes, stored: StoredCallback) -> None:
         """Queue the next chunk and call `stored` with the result."""
         _notify_when_done(self._executor.submit(self._put, data), stored)
 
-    def finish(self, stored: Stored) -> None:
+    def finish(self, stored: StoredCallback) -> None:
         """Verify the hash, sync the state and store it under its ID."""
 
         def kept(error: BaseException | None) -> None:
@@ -321,11 +321,11 @@ class StageReceiver:
             self._draft = None
 
 
-def _notify_when_done(work: Future[None], stored: Stored) -> None:
+def _notify_when_done(work: Future[None], stored: StoredCallback) -> None:
     asyncio.wrap_future(work).add_done_callback(lambda done: stored(done.exception()))
 
 
-def complete(folder: Path, before: Backend, index: int, term: int) -> None:
+def write_restore_metadata(folder: Path, before: Backend, index: int, term: int) -> None:
     """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
     # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
     store = LMDBBackend(folder, is_durable=True)
@@ -357,7 +357,7 @@ def _delete_replaced_files(folder: Path, source: Path, retired: Path, index: int
     """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
     retired.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
-    for older, path in checkpoints(folder).items():
+    for older, path in list_checkpoints(folder).items():
         if older < index:
             shutil.rmtree(path, ignore_errors=True)
 

@@ -7,12 +7,12 @@ from typing import Any
 from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
 from strongroom_node.agent.config.methods import METHODS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
-from strongroom_node.config.decode import decode
-from strongroom_node.config.report import Report
+from strongroom_node.config.decode import decode_block
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
 
-def decode_auto_auth(block: Block, report: Report, environ: Mapping[str, str]) -> AutoAuthConfig:
+def decode_auto_auth(block: Block, report: NoticeCollector, environ: Mapping[str, str]) -> AutoAuthConfig:
     """Decode the `auto_auth` block. Raises HCLError."""
     fields = decode_fields(AutoAuthConfig, block.body, report, ("method", "sink", "sinks"))
     method_block = find_block(block.body, "method", labels=1)
@@ -35,7 +35,7 @@ def _list_sinks(body: ObjectValue) -> list[Block]:
     return sinks
 
 
-def _decode_method(block: Block, report: Report) -> MethodConfig:
+def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
     fields = decode_fields(MethodConfig, block.body, report, ("config",))
     method_type = read_type(block, fields, "method")
     if method_type not in METHODS:
@@ -57,12 +57,12 @@ def _decode_method(block: Block, report: Report) -> MethodConfig:
     return method
 
 
-def _decode_method_settings(method_type: str, block: Block, report: Report) -> dict[str, Any]:
+def _decode_method_settings(method_type: str, block: Block, report: NoticeCollector) -> dict[str, Any]:
     declared = METHODS[method_type]
     readers = {name: (name, setting.read) for name, setting in declared.items()}
     settings = {name: setting.default for name, setting in declared.items()}
     for config in list_blocks(block.body, "config"):
-        settings |= decode(readers, config.body, report)
+        settings |= decode_block(readers, config.body, report)
     for name, setting in declared.items():
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" needs "{name}" in its config block')
@@ -73,7 +73,7 @@ def _decode_method_settings(method_type: str, block: Block, report: Report) -> d
     return settings
 
 
-def _decode_sink(block: Block, report: Report, environ: Mapping[str, str]) -> SinkConfig:
+def _decode_sink(block: Block, report: NoticeCollector, environ: Mapping[str, str]) -> SinkConfig:
     fields = decode_fields(SinkConfig, block.body, report, ("config",))
     fields["type"] = read_type(block, fields, "sink")
     file_fields: dict[str, Any] = {}

@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from typing import Any
 
-from strongroom_node.config.decode import Readers, decode, readers_of, stanzas
-from strongroom_node.config.hints import hint_for
-from strongroom_node.config.report import Report
+from strongroom_node.config.decode import Readers, collect_readers, decode_block, iter_stanzas
+from strongroom_node.config.hints import suggest_name
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue
 
 
@@ -21,7 +21,7 @@ def drop_items(body: ObjectValue, names: Collection[str] = ()) -> ObjectValue:
 
 def list_blocks(parent: ObjectValue, name: str, labels: int = 0) -> list[Block]:
     """List the blocks called `name`. Raises HCLError."""
-    return [block._replace(body=drop_items(block.body)) for block in stanzas(drop_items(parent), name, labels)]
+    return [block._replace(body=drop_items(block.body)) for block in iter_stanzas(drop_items(parent), name, labels)]
 
 
 def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
@@ -32,18 +32,22 @@ def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
     return blocks[0] if blocks else None
 
 
-def decode_fields(kind: type[Any], body: ObjectValue, report: Report, inner: Collection[str] = ()) -> dict[str, Any]:
+def decode_fields(
+    kind: type[Any], body: ObjectValue, report: NoticeCollector, inner: Collection[str] = ()
+) -> dict[str, Any]:
     """Decode the settings that the dataclass `kind` declares. An unknown key causes a warning."""
-    return decode(readers_of(kind), body, report, inner)
+    return decode_block(collect_readers(kind), body, report, inner)
 
 
-def decode_strictly(readers: Readers, body: ObjectValue, report: Report, inner: Collection[str] = ()) -> dict[str, Any]:
+def decode_strictly(
+    readers: Readers, body: ObjectValue, report: NoticeCollector, inner: Collection[str] = ()
+) -> dict[str, Any]:
     """Decode a block in which Vault rejects unknown keys. Raises HCLError."""
     known = {*readers, *inner}
     for item in body.items:
         if item.name.lower() not in known:
-            raise HCLError(item.position, f'unknown field "{item.name}"', hint_for(item, known))
-    return decode(readers, body, report, inner)
+            raise HCLError(item.position, f'unknown field "{item.name}"', suggest_name(item, known))
+    return decode_block(readers, body, report, inner)
 
 
 def read_type(block: Block, fields: dict[str, Any], name: str) -> str:

@@ -12,13 +12,13 @@ from strongroom_node.agent.config.schema import (
     VaultConfig,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import decode
+from strongroom_node.config.decode import decode_block
 from strongroom_node.config.listener import decode_listener
-from strongroom_node.config.report import Report
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError
 
-_RETRY: Final = {"num_retries": ("num_retries", values.whole)}
-_API: Final = {"enable_quit": ("enable_quit", values.boolean)}
+_RETRY: Final = {"num_retries": ("num_retries", values.read_integer)}
+_API: Final = {"enable_quit": ("enable_quit", values.read_boolean)}
 _API_BLOCKS: Final = ("agent_api", "proxy_api")
 _CHOICES: Final = {
     "enforce_consistency": ("never", "always"),
@@ -27,34 +27,34 @@ _CHOICES: Final = {
 }
 
 
-def decode_vault(block: Block, report: Report) -> VaultConfig:
+def decode_vault(block: Block, report: NoticeCollector) -> VaultConfig:
     """Decode the `vault` block. `num_retries` is 0 for the default and -1 for none. Raises HCLError."""
     fields = decode_fields(VaultConfig, block.body, report, ("retry",))
     retry = find_block(block.body, "retry")
-    retries = 0 if retry is None else decode(_RETRY, retry.body, report).get("num_retries", 0)
+    retries = 0 if retry is None else decode_block(_RETRY, retry.body, report).get("num_retries", 0)
     return VaultConfig(**fields, retries_max=max(retries or RETRIES_DEFAULT, 0))
 
 
-def decode_agent_listener(block: Block, report: Report) -> AgentListener:
+def decode_agent_listener(block: Block, report: NoticeCollector) -> AgentListener:
     """Decode a `listener` block. Raises HCLError."""
     fields: dict[str, Any] = {}
     for name in _API_BLOCKS:
         for api in list_blocks(block.body, name):
-            fields |= decode(_API, api.body, report)
+            fields |= decode_block(_API, api.body, report)
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), report)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is only for a server's listener; use tls_cert_file")
     return AgentListener(config, **fields)
 
 
-def decode_api_proxy(block: Block, report: Report) -> APIProxyConfig:
+def decode_api_proxy(block: Block, report: NoticeCollector) -> APIProxyConfig:
     """Decode the `api_proxy` block. Raises HCLError."""
     fields = decode_fields(APIProxyConfig, block.body, report)
     _check_choices(fields, block)
     return APIProxyConfig(**fields)
 
 
-def decode_cache(block: Block, report: Report) -> CacheConfig:
+def decode_cache(block: Block, report: NoticeCollector) -> CacheConfig:
     """Decode the `cache` block. Raises HCLError."""
     fields = decode_fields(CacheConfig, block.body, report, ("persist",))
     _check_choices(fields, block)
@@ -62,7 +62,7 @@ def decode_cache(block: Block, report: Report) -> CacheConfig:
     return CacheConfig(**fields, persist=None if persist is None else _decode_persist(persist, report))
 
 
-def _decode_persist(block: Block, report: Report) -> PersistConfig:
+def _decode_persist(block: Block, report: NoticeCollector) -> PersistConfig:
     fields = decode_fields(PersistConfig, block.body, report)
     fields["type"] = read_type(block, fields, "persist")
     if fields["type"] != "kubernetes":

@@ -12,12 +12,12 @@ from strongroom_node.agent.config.blocks import decode_fields, drop_items, find_
 from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Program
 from strongroom_node.agent.config.validate import find_errors
 from strongroom_node.agent.config.values import parse_subsystems
-from strongroom_node.config.report import ConfigInvalid, Notice, Place, Report
-from strongroom_node.config.sources import Source, read_sources, variable
+from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
+from strongroom_node.config.sources import ConfigSource, read_sources, read_variable
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
-_Decoder = Callable[[Block, Report], Any]
+_Decoder = Callable[[Block, NoticeCollector], Any]
 
 _REPEATED: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
     "template": ("templates", 0, templates.decode_template),
@@ -35,7 +35,7 @@ class LoadedConfig:
     """A configuration with its warnings and errors. With errors, `config` holds only the valid blocks."""
 
     config: AgentConfig
-    notices: tuple[Notice, ...]
+    notices: tuple[ConfigNotice, ...]
     errors: tuple[str, ...]
 
 
@@ -60,8 +60,8 @@ class _Merger:
         self._program = program
         self._environ = environ
         self._fields: dict[str, Any] = {}
-        self._places: dict[str, Place] = {}
-        self._notices: list[Notice] = []
+        self._places: dict[str, SourceLocation] = {}
+        self._notices: list[ConfigNotice] = []
         self.errors: list[str] = []
         self._single: dict[str, _Decoder] = {
             "vault": connections.decode_vault,
@@ -73,8 +73,8 @@ class _Merger:
             "telemetry": lambda block, report: decode_telemetry(block.body, report),
         }
 
-    def add_source(self, source: Source) -> None:
-        report = Report(source.name)
+    def add_source(self, source: ConfigSource) -> None:
+        report = NoticeCollector(source.name)
         ignored = _WITHOUT_EFFECT | _AGENT_ONLY if self._program == "proxy" else _WITHOUT_EFFECT
         for item in source.tree.items:
             if item.name.lower() in ignored:
@@ -90,7 +90,7 @@ class _Merger:
                 self._add_repeated(name, tree, report)
         self._notices += report.notices
 
-    def _add_single(self, name: str, tree: ObjectValue, report: Report) -> None:
+    def _add_single(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
         block = find_block(tree, name)
         if block is None:
             return
@@ -100,7 +100,7 @@ class _Merger:
         self._fields[name] = value
         self._places[name] = report.place(block.position)
 
-    def _add_repeated(self, name: str, tree: ObjectValue, report: Report) -> None:
+    def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
         field_name, labels, decode_block = _REPEATED[name]
         for block in list_blocks(tree, name, labels):
             self._places.setdefault(name, report.place(block.position))
@@ -108,7 +108,7 @@ class _Merger:
                 self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, report))
 
     @contextmanager
-    def _collect_errors(self, report: Report) -> Iterator[None]:
+    def _collect_errors(self, report: NoticeCollector) -> Iterator[None]:
         try:
             yield
         except HCLError as error:
@@ -123,7 +123,7 @@ class _Merger:
 
     def _apply_environment(self) -> None:
         for name in ("disable_idle_connections", "disable_keep_alives"):
-            assignment = variable(self._environ, f"{self._program}_{name}".upper())
+            assignment = read_variable(self._environ, f"{self._program}_{name}".upper())
             if assignment is not None:
                 try:
                     self._fields[name] = parse_subsystems(assignment[1].split(","))

@@ -16,11 +16,11 @@ class MethodSetting(NamedTuple):
     is_required: bool = False
 
 
-_TEXT: Final = MethodSetting(values.text)
-_REQUIRED: Final = MethodSetting(values.text, is_required=True)
-_TRUE: Final = MethodSetting(values.boolean, default=True)
-_FALSE: Final = MethodSetting(values.boolean, default=False)
-_PERIOD: Final = MethodSetting(values.duration, 0.0)
+_TEXT: Final = MethodSetting(values.read_string)
+_REQUIRED: Final = MethodSetting(values.read_string, is_required=True)
+_TRUE: Final = MethodSetting(values.read_boolean, default=True)
+_FALSE: Final = MethodSetting(values.read_boolean, default=False)
+_PERIOD: Final = MethodSetting(values.read_duration, 0.0)
 
 _PASSWORD: Final = {
     "username": _REQUIRED,
@@ -38,7 +38,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "secret_id_response_wrapping_path": _TEXT,
     },
     "aws": {
-        "type": MethodSetting(values.text, "iam"),
+        "type": MethodSetting(values.read_string, "iam"),
         "role": _REQUIRED,
         "access_key": _TEXT,
         "secret_key": _TEXT,
@@ -64,7 +64,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "remove_jwt_follows_symlinks": _FALSE,
         "jwt_read_period": _PERIOD,
     },
-    "kubernetes": {"role": _REQUIRED, "token_path": MethodSetting(values.text, SERVICE_ACCOUNT_TOKEN_PATH)},
+    "kubernetes": {"role": _REQUIRED, "token_path": MethodSetting(values.read_string, SERVICE_ACCOUNT_TOKEN_PATH)},
     "ldap": _PASSWORD,
     "radius": _PASSWORD,
     "token_file": {"token_file_path": _REQUIRED},

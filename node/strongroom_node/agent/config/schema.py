@@ -9,7 +9,7 @@ from strongroom_node.agent.config import values as agent_values
 from strongroom_node.config import values
 from strongroom_node.config.decode import setting
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.report import Place
+from strongroom_node.config.report import SourceLocation
 from strongroom_node.config.telemetry import TelemetryConfig
 
 Program: TypeAlias = Literal["agent", "proxy"]
@@ -19,7 +19,7 @@ COMMAND_TIMEOUT_SECONDS: Final = 30.0
 SINK_MODE: Final = 0o640
 SERVICE_ACCOUNT_TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
-_UNKNOWN_PLACE: Final = Place("the configuration")
+_UNKNOWN_PLACE: Final = SourceLocation("the configuration")
 """Places are excluded from comparison, so that a reload leaves a block alone if it only moved."""
 
 
@@ -27,14 +27,14 @@ _UNKNOWN_PLACE: Final = Place("the configuration")
 class VaultConfig:
     """The `vault` block: how to reach the server."""
 
-    address: str = setting(values.text, "")
-    namespace: str = setting(values.text, "")
-    ca_cert: str = setting(values.text, "")
-    ca_path: str = setting(values.text, "")
-    client_cert: str = setting(values.text, "")
-    client_key: str = setting(values.text, "")
-    tls_server_name: str = setting(values.text, "")
-    tls_skip_verify: bool = setting(values.boolean, default=False)
+    address: str = setting(values.read_string, "")
+    namespace: str = setting(values.read_string, "")
+    ca_cert: str = setting(values.read_string, "")
+    ca_path: str = setting(values.read_string, "")
+    client_cert: str = setting(values.read_string, "")
+    client_key: str = setting(values.read_string, "")
+    tls_server_name: str = setting(values.read_string, "")
+    tls_skip_verify: bool = setting(values.read_boolean, default=False)
     retries_max: int = RETRIES_DEFAULT
     """`retry { num_retries }`, resolved: 0 means no retries."""
 
@@ -43,41 +43,41 @@ class VaultConfig:
 class MethodConfig:
     """The `method` block of `auto_auth`."""
 
-    type: str = setting(values.text, "")
-    mount_path: str = setting(values.text, "")
-    namespace: str = setting(values.text, "")
-    wrap_ttl: float = setting(values.duration, 0.0)
-    min_backoff: float = setting(values.duration, 1.0)
-    max_backoff: float = setting(values.duration, 300.0)
-    exit_on_err: bool = setting(values.boolean, default=False)
+    type: str = setting(values.read_string, "")
+    mount_path: str = setting(values.read_string, "")
+    namespace: str = setting(values.read_string, "")
+    wrap_ttl: float = setting(values.read_duration, 0.0)
+    min_backoff: float = setting(values.read_duration, 1.0)
+    max_backoff: float = setting(values.read_duration, 300.0)
+    exit_on_err: bool = setting(values.read_boolean, default=False)
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     """The `config` block, with the defaults of `methods.METHODS`."""
-    place: Place = field(default=_UNKNOWN_PLACE, compare=False)
+    place: SourceLocation = field(default=_UNKNOWN_PLACE, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SinkFile:
     """The `config` block of a file sink. A mode of 0, or an ID of -1, keeps the value of the existing file."""
 
-    path: str = setting(values.text, "")
+    path: str = setting(values.read_string, "")
     mode: int = setting(agent_values.file_mode, SINK_MODE)
-    uid: int = setting(values.whole, -1, aliases=("owner",))
-    gid: int = setting(values.whole, -1, aliases=("group",))
+    uid: int = setting(values.read_integer, -1, aliases=("owner",))
+    gid: int = setting(values.read_integer, -1, aliases=("group",))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SinkConfig:
     """A `sink` block of `auto_auth`."""
 
-    type: str = setting(values.text, "")
-    wrap_ttl: float = setting(values.duration, 0.0)
-    dh_type: str = setting(values.text, "")
-    dh_path: str = setting(values.text, "")
-    derive_key: bool = setting(values.boolean, default=False)
-    aad: str = setting(values.text, "", is_secret=True)
-    aad_env_var: str = setting(values.text, "")
+    type: str = setting(values.read_string, "")
+    wrap_ttl: float = setting(values.read_duration, 0.0)
+    dh_type: str = setting(values.read_string, "")
+    dh_path: str = setting(values.read_string, "")
+    derive_key: bool = setting(values.read_boolean, default=False)
+    aad: str = setting(values.read_string, "", is_secret=True)
+    aad_env_var: str = setting(values.read_string, "")
     file: SinkFile = field(default_factory=SinkFile)
-    place: Place = field(default=_UNKNOWN_PLACE, compare=False)
+    place: SourceLocation = field(default=_UNKNOWN_PLACE, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +86,7 @@ class AutoAuthConfig:
 
     method: MethodConfig
     sinks: tuple[SinkConfig, ...] = ()
-    enable_reauth_on_new_credentials: bool = setting(values.boolean, default=False)
+    enable_reauth_on_new_credentials: bool = setting(values.read_boolean, default=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,10 +101,10 @@ class Wait:
 class CommandEnvironment:
     """The `env` block of a template's `exec`: which variables the command inherits, and which it gets in addition."""
 
-    pristine: bool = setting(values.boolean, default=False)
+    pristine: bool = setting(values.read_boolean, default=False)
     custom: tuple[str, ...] = setting(agent_values.assignments, (), is_secret=True)
-    allowlist: tuple[str, ...] = setting(values.texts, (), aliases=("whitelist",))
-    denylist: tuple[str, ...] = setting(values.texts, (), aliases=("blacklist",))
+    allowlist: tuple[str, ...] = setting(values.read_strings, (), aliases=("whitelist",))
+    denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("blacklist",))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,8 +112,8 @@ class CommandConfig:
     """A template's `exec` block, or its older `command` and `command_timeout`. A timeout of 0 means no limit."""
 
     command: tuple[str, ...] = setting(agent_values.command, ())
-    timeout: float = setting(values.duration, COMMAND_TIMEOUT_SECONDS)
-    splay: float = setting(values.duration, 0.0)
+    timeout: float = setting(values.read_duration, COMMAND_TIMEOUT_SECONDS)
+    splay: float = setting(values.read_duration, 0.0)
     env: CommandEnvironment = field(default_factory=CommandEnvironment)
 
 
@@ -121,28 +121,28 @@ class CommandConfig:
 class TemplateConfig:
     """A `template` block, or an `env_template` block if `variable` is set."""
 
-    source: str = setting(values.text, "")
-    contents: str | None = setting(values.text, None, is_secret=True)
-    left_delimiter: str = setting(values.text, "")
-    right_delimiter: str = setting(values.text, "")
-    error_on_missing_key: bool = setting(values.boolean, default=False)
-    error_fatal: bool = setting(values.boolean, default=True)
+    source: str = setting(values.read_string, "")
+    contents: str | None = setting(values.read_string, None, is_secret=True)
+    left_delimiter: str = setting(values.read_string, "")
+    right_delimiter: str = setting(values.read_string, "")
+    error_on_missing_key: bool = setting(values.read_boolean, default=False)
+    error_fatal: bool = setting(values.read_boolean, default=True)
     """False exempts this template's errors from `exit_on_retry_failure`."""
-    function_denylist: tuple[str, ...] = setting(values.texts, (), aliases=("function_blacklist",))
+    function_denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("function_blacklist",))
 
-    destination: str = setting(values.text, "")
-    create_dest_dirs: bool = setting(values.boolean, default=True)
+    destination: str = setting(values.read_string, "")
+    create_dest_dirs: bool = setting(values.read_boolean, default=True)
     perms: int = setting(agent_values.file_mode, 0)
-    user: str = setting(values.text, "", aliases=("uid",))
-    group: str = setting(values.text, "", aliases=("gid",))
-    backup: bool = setting(values.boolean, default=False)
-    sandbox_path: str = setting(values.text, "")
+    user: str = setting(values.read_string, "", aliases=("uid",))
+    group: str = setting(values.read_string, "", aliases=("gid",))
+    backup: bool = setting(values.read_boolean, default=False)
+    sandbox_path: str = setting(values.read_string, "")
     wait: Wait | None = None
     command: CommandConfig | None = None
 
     variable: str = ""
-    place: Place = field(default=_UNKNOWN_PLACE, compare=False)
-    contents_place: Place = field(default=_UNKNOWN_PLACE, compare=False)
+    place: SourceLocation = field(default=_UNKNOWN_PLACE, compare=False)
+    contents_place: SourceLocation = field(default=_UNKNOWN_PLACE, compare=False)
     """The location of the first line of `contents`."""
     is_heredoc: bool = field(default=False, compare=False)
     """Whether each line of `contents` is a line of the configuration file."""
@@ -157,12 +157,12 @@ class TemplateConfig:
 class TemplateSettings:
     """The `template_config` block. `watch` and `change_splay` are not in Vault."""
 
-    exit_on_retry_failure: bool = setting(values.boolean, default=False)
-    static_secret_render_interval: float = setting(values.duration, 300.0)
-    max_connections_per_host: int = setting(values.whole, 10)
+    exit_on_retry_failure: bool = setting(values.read_boolean, default=False)
+    static_secret_render_interval: float = setting(values.read_duration, 300.0)
+    max_connections_per_host: int = setting(values.read_integer, 10)
     lease_renewal_threshold: float = setting(agent_values.fraction, 0.9)
-    watch: bool = setting(values.boolean, default=True)
-    change_splay: float = setting(values.duration, 0.0)
+    watch: bool = setting(values.read_boolean, default=True)
+    change_splay: float = setting(values.read_duration, 0.0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,21 +170,21 @@ class ExecConfig:
     """The top-level `exec` block: the child process that receives the `env_template` variables."""
 
     command: tuple[str, ...] = setting(agent_values.arguments, ())
-    restart_on_secret_changes: str = setting(values.text, "always")
+    restart_on_secret_changes: str = setting(values.read_string, "always")
     restart_stop_signal: signal.Signals = setting(agent_values.signal_name, signal.SIGTERM)
-    child_process_stdout: str = setting(values.text, "")
-    child_process_stderr: str = setting(values.text, "")
+    child_process_stdout: str = setting(values.read_string, "")
+    child_process_stderr: str = setting(values.read_string, "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersistConfig:
     """The `persist` block of `cache`."""
 
-    type: str = setting(values.text, "")
-    path: str = setting(values.text, "")
-    keep_after_import: bool = setting(values.boolean, default=False)
-    exit_on_err: bool = setting(values.boolean, default=False)
-    service_account_token_file: str = setting(values.text, SERVICE_ACCOUNT_TOKEN_PATH)
+    type: str = setting(values.read_string, "")
+    path: str = setting(values.read_string, "")
+    keep_after_import: bool = setting(values.read_boolean, default=False)
+    exit_on_err: bool = setting(values.read_boolean, default=False)
+    service_account_token_file: str = setting(values.read_string, SERVICE_ACCOUNT_TOKEN_PATH)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,9 +192,9 @@ class APIProxyConfig:
     """The `api_proxy` block. Loading moves the older settings of the same names here from `cache`."""
 
     use_auto_auth_token: agent_values.TokenUse = setting(agent_values.token_use, "never")
-    enforce_consistency: str = setting(values.text, "")
-    when_inconsistent: str = setting(values.text, "")
-    prepend_configured_namespace: bool = setting(values.boolean, default=False)
+    enforce_consistency: str = setting(values.read_string, "")
+    when_inconsistent: str = setting(values.read_string, "")
+    prepend_configured_namespace: bool = setting(values.read_boolean, default=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -202,12 +202,12 @@ class CacheConfig:
     """The `cache` block."""
 
     use_auto_auth_token: agent_values.TokenUse = setting(agent_values.token_use, "never")
-    enforce_consistency: str = setting(values.text, "")
-    when_inconsistent: str = setting(values.text, "")
-    cache_static_secrets: bool = setting(values.boolean, default=False)
-    disable_caching_dynamic_secrets: bool = setting(values.boolean, default=False)
-    static_secret_token_capability_refresh_interval: float = setting(values.duration, 300.0)
-    static_secret_token_capability_refresh_behavior: str = setting(values.text, "optimistic")
+    enforce_consistency: str = setting(values.read_string, "")
+    when_inconsistent: str = setting(values.read_string, "")
+    cache_static_secrets: bool = setting(values.read_boolean, default=False)
+    disable_caching_dynamic_secrets: bool = setting(values.read_boolean, default=False)
+    static_secret_token_capability_refresh_interval: float = setting(values.read_duration, 300.0)
+    static_secret_token_capability_refresh_behavior: str = setting(values.read_string, "optimistic")
     persist: PersistConfig | None = None
 
 
@@ -224,18 +224,18 @@ class AgentConfig:
     """The merged configuration of `strongroom agent` or `strongroom proxy`."""
 
     program: Program = "agent"
-    pid_file: str = setting(values.text, "")
-    exit_after_auth: bool = setting(values.boolean, default=False)
+    pid_file: str = setting(values.read_string, "")
+    exit_after_auth: bool = setting(values.read_boolean, default=False)
     disable_idle_connections: frozenset[str] = setting(agent_values.subsystems, frozenset())
     disable_keep_alives: frozenset[str] = setting(agent_values.subsystems, frozenset())
     """Subsets of `auto-auth`, `proxying` and `templating`."""
 
-    log_level: str = setting(values.text, "")
-    log_format: str = setting(values.text, "")
-    log_file: str = setting(values.text, "")
-    log_rotate_bytes: int = setting(values.size, 0)
-    log_rotate_duration: float = setting(values.duration, 86_400.0)
-    log_rotate_max_files: int = setting(values.whole, 0)
+    log_level: str = setting(values.read_string, "")
+    log_format: str = setting(values.read_string, "")
+    log_file: str = setting(values.read_string, "")
+    log_rotate_bytes: int = setting(values.read_size, 0)
+    log_rotate_duration: float = setting(values.read_duration, 86_400.0)
+    log_rotate_max_files: int = setting(values.read_integer, 0)
 
     vault: VaultConfig = field(default_factory=VaultConfig)
     auto_auth: AutoAuthConfig | None = None

@@ -14,14 +14,14 @@ from strongroom_node.agent.config.schema import (
     Wait,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import readers_of
-from strongroom_node.config.report import Report
+from strongroom_node.config.decode import collect_readers
+from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Position
 
 _TEMPLATE: Final = {
-    **readers_of(TemplateConfig),
+    **collect_readers(TemplateConfig),
     "command": ("command", agent_values.command),
-    "command_timeout": ("timeout", values.duration),
+    "command_timeout": ("timeout", values.read_duration),
 }
 _FILE_ONLY: Final = frozenset(
     {
@@ -30,9 +30,9 @@ _FILE_ONLY: Final = frozenset(
     }
 )  # fmt: skip
 _WAIT: Final = {
-    "min": ("min", values.duration),
-    "max": ("max", values.duration),
-    "enabled": ("enabled", values.boolean),
+    "min": ("min", values.read_duration),
+    "max": ("max", values.read_duration),
+    "enabled": ("enabled", values.read_boolean),
 }
 _WAIT_MAX_FACTOR: Final = 4
 """Without `max`, consul-template waits for up to four times `min`."""
@@ -40,7 +40,7 @@ _COMMAND_IGNORED: Final = ("enabled", "kill_signal", "kill_timeout", "reload_sig
 """consul-template's settings for a supervised process, which its schema also allows for a template's command."""
 
 
-def decode_template(block: Block, report: Report) -> TemplateConfig:
+def decode_template(block: Block, report: NoticeCollector) -> TemplateConfig:
     """Decode a `template` block. Raises HCLError."""
     fields = decode_strictly(_TEMPLATE, block.body, report, ("exec", "wait"))
     command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
@@ -52,7 +52,7 @@ def decode_template(block: Block, report: Report) -> TemplateConfig:
     return replace(template, wait=_decode_wait(block.body, report), command=command if command.command else None)
 
 
-def decode_env_template(block: Block, report: Report) -> TemplateConfig:
+def decode_env_template(block: Block, report: NoticeCollector) -> TemplateConfig:
     """Decode an `env_template` block. Raises HCLError."""
     if len(block.labels) != 1 or not block.labels[0] or any(char in block.labels[0] for char in "=\0"):
         raise HCLError(block.position, 'env_template needs one variable name, as in env_template "DB_PASSWORD" { }')
@@ -63,7 +63,7 @@ def decode_env_template(block: Block, report: Report) -> TemplateConfig:
     return _build_template(block, {**fields, "variable": block.labels[0]}, report, "env_template")
 
 
-def _build_template(block: Block, fields: dict[str, Any], report: Report, name: str) -> TemplateConfig:
+def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollector, name: str) -> TemplateConfig:
     template = TemplateConfig(**fields, place=report.place(block.position))
     if template.source and template.contents:
         raise HCLError(block.position, f'{name} cannot have both "source" and "contents"')
@@ -78,17 +78,17 @@ def _build_template(block: Block, fields: dict[str, Any], report: Report, name: 
     return replace(template, contents_place=report.place(first_line), is_heredoc=is_heredoc)
 
 
-def _decode_command(block: Block, base: CommandConfig, report: Report) -> CommandConfig:
-    fields = decode_strictly(readers_of(CommandConfig), block.body, report, ("env", *_COMMAND_IGNORED))
+def _decode_command(block: Block, base: CommandConfig, report: NoticeCollector) -> CommandConfig:
+    fields = decode_strictly(collect_readers(CommandConfig), block.body, report, ("env", *_COMMAND_IGNORED))
     for item in block.body.items:
         if item.name.lower() in _COMMAND_IGNORED:
             report.warn(f"{item.name} has no effect on a template's command", item.position)
     for env in list_blocks(block.body, "env"):
-        fields["env"] = CommandEnvironment(**decode_strictly(readers_of(CommandEnvironment), env.body, report))
+        fields["env"] = CommandEnvironment(**decode_strictly(collect_readers(CommandEnvironment), env.body, report))
     return replace(base, **fields)
 
 
-def _decode_wait(body: ObjectValue, report: Report) -> Wait | None:
+def _decode_wait(body: ObjectValue, report: NoticeCollector) -> Wait | None:
     """Decode `wait { min max }` or `wait = "min:max"`."""
     value = body.find("wait")
     if value is None:
@@ -96,7 +96,7 @@ def _decode_wait(body: ObjectValue, report: Report) -> Wait | None:
     fields: dict[str, Any] = {}
     if isinstance(value, Literal):
         for name, text in zip(("min", "max"), value.text.split(":", 1), strict=False):
-            fields[name] = values.duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
+            fields[name] = values.read_duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
     else:
         for block in list_blocks(body, "wait"):
             fields = decode_strictly(_WAIT, block.body, report)
@@ -108,7 +108,7 @@ def _decode_wait(body: ObjectValue, report: Report) -> Wait | None:
     return wait
 
 
-def decode_template_settings(block: Block, report: Report) -> TemplateSettings:
+def decode_template_settings(block: Block, report: NoticeCollector) -> TemplateSettings:
     """Decode the `template_config` block. As in Vault, an interval of 0 selects the default. Raises HCLError."""
     fields = decode_fields(TemplateSettings, block.body, report)
     if not fields.get("static_secret_render_interval"):
@@ -118,9 +118,9 @@ def decode_template_settings(block: Block, report: Report) -> TemplateSettings:
     return TemplateSettings(**fields)
 
 
-def decode_exec(block: Block, report: Report) -> ExecConfig:
+def decode_exec(block: Block, report: NoticeCollector) -> ExecConfig:
     """Decode the top-level `exec` block. Raises HCLError."""
-    config = ExecConfig(**decode_strictly(readers_of(ExecConfig), block.body, report))
+    config = ExecConfig(**decode_strictly(collect_readers(ExecConfig), block.body, report))
     if not config.command:
         raise HCLError(block.position, 'exec needs a non-empty "command"')
     if config.restart_on_secret_changes not in ("", "always", "never"):

@@ -4,10 +4,10 @@ import os
 from collections.abc import Iterator, Mapping
 
 from strongroom_node.agent.config.schema import AgentConfig
-from strongroom_node.config.report import Place
+from strongroom_node.config.report import SourceLocation
 
 
-def find_errors(config: AgentConfig, places: Mapping[str, Place]) -> list[str]:
+def find_errors(config: AgentConfig, places: Mapping[str, SourceLocation]) -> list[str]:
     """Return a message for each broken rule. `places` has the location of each top-level block."""
     rules = (*_list_proxy_rules(config), *_list_auth_rules(config), *_list_exec_rules(config))
     errors = [
@@ -68,7 +68,7 @@ def uses_auto_auth_token(config: AgentConfig) -> bool:
 
 def _find_duplicates(config: AgentConfig) -> Iterator[str]:
     """Report templates that share a variable or a destination: each would overwrite the other's output."""
-    first_places: dict[str, Place] = {}
+    first_places: dict[str, SourceLocation] = {}
     for template in (*config.templates, *config.env_templates):
         name = template.variable or os.path.normpath(template.destination)
         if name in first_places:

@@ -27,10 +27,10 @@ def file_mode(name: str, value: Value) -> int:
     its digits are read as octal here.
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
-        number = values.whole(name, value)
+        number = values.read_integer(name, value)
         if 0 <= number <= _PERMISSION_BITS:
             return number
-    mode = values.octal(name, value)
+    mode = values.read_file_mode(name, value)
     if mode > 0o7777:
         raise HCLError(value.position, f"{name} must be an octal file mode")
     return mode
@@ -39,7 +39,7 @@ def file_mode(name: str, value: Value) -> int:
 def fraction(name: str, value: Value) -> float:
     """Read a number above 0 and up to 1."""
     try:
-        number = float(values.text(name, value))
+        number = float(values.read_string(name, value))
     except ValueError:
         number = 0.0
     if not 0 < number <= 1:
@@ -49,7 +49,7 @@ def fraction(name: str, value: Value) -> float:
 
 def arguments(name: str, value: Value) -> tuple[str, ...]:
     """Read a program and its arguments. A string is a list of one."""
-    words = values.texts(name, value) if isinstance(value, ListValue) else (values.text(name, value),)
+    words = values.read_strings(name, value) if isinstance(value, ListValue) else (values.read_string(name, value),)
     if any("\0" in word for word in words):
         raise HCLError(value.position, f"{name} must not contain a NUL character")
     return words if any(word.strip() for word in words) else ()
@@ -74,7 +74,7 @@ def assignments(name: str, value: Value) -> tuple[str, ...]:
 def signal_name(name: str, value: Value) -> signal.Signals:
     """Read a signal name such as `SIGTERM`."""
     try:
-        return signal.Signals[values.text(name, value).upper()]
+        return signal.Signals[values.read_string(name, value).upper()]
     except KeyError:
         raise HCLError(value.position, f'{name} must be a signal name such as "SIGTERM"') from None
 
@@ -84,14 +84,14 @@ def token_use(name: str, value: Value) -> TokenUse:
     if isinstance(value, hcl.Literal) and value.text.lower() == "force":
         return "force"
     try:
-        return "if_missing" if values.boolean(name, value) else "never"
+        return "if_missing" if values.read_boolean(name, value) else "never"
     except HCLError:
         raise HCLError(value.position, f'{name} must be true, false or "force"') from None
 
 
 def subsystems(name: str, value: Value) -> frozenset[str]:
     """Read a list of the agent's subsystems."""
-    words = values.texts(name, value)
+    words = values.read_strings(name, value)
     try:
         return parse_subsystems(words)
     except ValueError as error:

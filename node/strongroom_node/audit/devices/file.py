@@ -18,7 +18,7 @@ from strongroom_node.audit import chain
 from strongroom_node.audit.options import prefix_of
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_storage.files import open_below
+from strongroom_storage.files import open_subdirectory
 
 MODE: Final = 0o600
 STDOUT_SECONDS_MAX: Final = 2.0
@@ -97,7 +97,7 @@ class FileSink:
         """See Sink."""
         if self._file >= 0:
             return
-        folder = open_below(self._folder, self._parts[:-1])
+        folder = open_subdirectory(self._folder, self._parts[:-1])
         try:
             # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Final
 
-from strongroom_cluster.tcp_ports import read_port
+from strongroom_cluster.tcp_ports import parse_port
 from strongroom_node.audit.devices.file import Folders
 from strongroom_node.audit.options import prefix_of, seconds
 from strongroom_node.audit.sink import Sink, SinkFailed
@@ -47,7 +47,7 @@ def address_of(text: str, *, is_path: bool) -> Address:
     if is_path:
         return text
     host, _, written = text.rpartition(":")
-    port = read_port(written)
+    port = parse_port(written)
     if not host or not port:
         raise BadRequest("address must be host:port")
     return host.strip("[]"), port

@@ -11,9 +11,9 @@ from strongroom_node.core.ceremonies.rekey import require_entitled, require_repl
 from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, Custody
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
-from strongroom_storage.seal.errors import CeremonyRefused, SealError
+from strongroom_storage.seal.errors import CeremonyRejected, SealError
 from strongroom_storage.seal.progress import RootGeneration, mask_token
-from strongroom_storage.seal.shares import check_share, join_key
+from strongroom_storage.seal.shares import check_share, combine_shares
 
 TOKEN_CHARACTERS: Final = 28
 """The length of a root token: "hvs." and 24 characters. A one-time password has the same length."""
@@ -105,15 +105,15 @@ class GenerateRoot:
             check_share(share)
             attempt = self._attempt
             if attempt is None:
-                raise CeremonyRefused("no root generation in progress")
+                raise CeremonyRejected("no root generation in progress")
             authority = self._custody.authority()
             if authority == NO_PLAN:
-                raise CeremonyRefused("no recovery key found")
+                raise CeremonyRejected("no recovery key found")
             shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
         if shares is None:
             return self._build_response(attempt, len(attempt.given), "")
         with refusals("failed to compute root key: "):
-            key = join_key(shares, authority.threshold)
+            key = combine_shares(shares, authority.threshold)
         with refusals("root generation aborted: "):
             await self._custody.authenticate_offline(key)
         answer = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from strongroom_storage.seal.errors import PlanInvalid
+from strongroom_storage.seal.errors import SharePlanInvalid
 
 KEY_CHARACTERS_MAX: Final = 64 * 1024
 """A key with a dozen signatures and a photo is smaller. The owner of a larger key can export a minimal one."""
@@ -27,7 +27,7 @@ class Recipient:
 
 
 def read_recipient(text: str) -> Recipient:
-    """Parse a base64 public key. Raises PlanInvalid.
+    """Parse a base64 public key. Raises SharePlanInvalid.
 
     It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
     not after the shares have been generated.
@@ -35,27 +35,27 @@ def read_recipient(text: str) -> Recipient:
     import pysequoia  # noqa: PLC0415  -- see Recipient.encrypt
 
     if len(text) > KEY_CHARACTERS_MAX:
-        raise PlanInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")
+        raise SharePlanInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")
     try:
         raw = base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
     except ValueError:
-        raise PlanInvalid("error decoding given PGP key: illegal base64 data") from None
+        raise SharePlanInvalid("error decoding given PGP key: illegal base64 data") from None
     try:
         certificate = pysequoia.Cert.from_bytes(raw)
         recipient = Recipient(str(certificate.fingerprint), certificate)
         recipient.encrypt(b"")
     except (RuntimeError, ValueError, TypeError) as error:
-        raise PlanInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
+        raise SharePlanInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
     return recipient
 
 
 async def read_recipients(keys: Sequence[str], shares: int) -> tuple[Recipient, ...]:
-    """Parse one recipient per share, or none at all. Raises PlanInvalid.
+    """Parse one recipient per share, or none at all. Raises SharePlanInvalid.
 
     An unauthenticated client may send 255 keys, so this yields to other requests after each one.
     """
     if keys and len(keys) != shares:
-        raise PlanInvalid("count mismatch between number of provided PGP keys and number of shares")
+        raise SharePlanInvalid("count mismatch between number of provided PGP keys and number of shares")
     people = []
     for key in keys:
         people.append(read_recipient(key))

@@ -12,9 +12,9 @@ from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
-from strongroom_storage.seal.errors import CeremonyRefused, PlanInvalid, ShareInvalid
-from strongroom_storage.seal.progress import RekeyOrder, RekeyProgress, RootGeneration, backup_by_fingerprint
-from strongroom_storage.seal.shares import SharePlan, check_share, join_key, split_key
+from strongroom_storage.seal.errors import CeremonyRejected, ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.progress import RekeyParameters, RekeyProgress, RootGeneration, group_by_fingerprint
+from strongroom_storage.seal.shares import SharePlan, check_share, combine_shares, split_key
 
 BACKUP_PREFIX: Final = "core/backup/"
 """PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
@@ -55,7 +55,7 @@ class Rekey:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
         progress = self._progress
-        order = RekeyOrder(NO_PLAN) if progress is None else progress.order
+        order = RekeyParameters(NO_PLAN) if progress is None else progress.order
         status = {
             "nonce": "" if progress is None else progress.nonce,
             "started": progress is not None,
@@ -169,7 +169,7 @@ class Rekey:
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
             authority = self._custody.authority()
             if authority == NO_PLAN:
-                raise CeremonyRefused("no recovery key found")
+                raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
             shares = progress.offer(nonce, share, authority.threshold, word, is_vouched=is_entitled)
         if shares is None:
@@ -186,7 +186,7 @@ class Rekey:
         if shares is None:
             return self.verification()
         try:
-            key = join_key(shares, progress.order.plan.threshold)
+            key = combine_shares(shares, progress.order.plan.threshold)
         except ShareInvalid as error:
             _reset_verification_nonce(progress)
             raise BadRequest(f"failed to compute key for verification: {error}") from error
@@ -197,18 +197,18 @@ class Rekey:
         self.forget()
         return {"nonce": nonce, "complete": True}
 
-    async def _order(self, body: RekeyBody) -> RekeyOrder:
+    async def _order(self, body: RekeyBody) -> RekeyParameters:
         plan = SharePlan(body.secret_shares, body.secret_threshold)
         with refusals():
             if self._custody.seal.stores_keys and not self._is_recovery:
                 # the new root key goes only to the seal, so there are no shares
                 plan = SharePlan(1, 1)
                 if body.pgp_keys:
-                    raise PlanInvalid("PGP key encryption not supported when using stored keys")
+                    raise SharePlanInvalid("PGP key encryption not supported when using stored keys")
                 if body.backup:
-                    raise PlanInvalid("key backup not supported when using stored keys")
+                    raise SharePlanInvalid("key backup not supported when using stored keys")
                 if body.require_verification:
-                    raise PlanInvalid(
+                    raise SharePlanInvalid(
                         "requiring verification not supported when rekeying the barrier key with recovery keys"
                     )
         name = "recovery" if self._is_recovery else "rekey seal"
@@ -216,13 +216,13 @@ class Rekey:
             plan.check()
             recipients = await read_recipients(body.pgp_keys, plan.shares)
         fingerprints = tuple(person.fingerprint for person in recipients)
-        return RekeyOrder(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
+        return RekeyParameters(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
         """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
         custody = self._custody
         with refusals(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
-            key = join_key(shares, threshold)
+            key = combine_shares(shares, threshold)
         failed = "recovery key verification failed" if custody.seal.stores_keys else "failed to read root key"
         with refusals(f"{failed}: "):
             await custody.authenticate(key)
@@ -270,7 +270,7 @@ class Rekey:
             await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:
-        keys = backup_by_fingerprint(progress.order.pgp_fingerprints, given)
+        keys = group_by_fingerprint(progress.order.pgp_fingerprints, given)
         with refusals():
             with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))
@@ -278,7 +278,7 @@ class Rekey:
 
     def _require_started(self, name: str) -> RekeyProgress:
         if self._progress is None:
-            raise CeremonyRefused(f"no {name} in progress")
+            raise CeremonyRejected(f"no {name} in progress")
         return self._progress
 
     def _require_unsealed(self) -> None:

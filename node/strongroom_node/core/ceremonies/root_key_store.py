@@ -18,8 +18,8 @@ from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_AT, FLAGS_AT, FLAGS_PLAIN
-from strongroom_storage.errors import CodecInvalid, StoreDamaged
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_OFFSET, FLAGS_PLAIN
+from strongroom_storage.errors import CodecInvalid, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, SharePlan
@@ -102,7 +102,7 @@ class Custody:
         """Return `guard`, first testing the configured seal if the stored seal type is ambiguous.
 
         The type is ambiguous in a migration between two seals of the same type. Raises SealUnavailable, SealRefused or
-        StoreDamaged.
+        StoreCorrupt.
         """
         if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
             asked = self.barrier.get_plain(ROOT_KEY_PATH)
@@ -189,7 +189,7 @@ class Custody:
         return codec.pack({"type": kind, "shares": plan.shares, "threshold": plan.threshold})
 
     async def open_root(self, unseal_key: bytes | None = None) -> bytes:
-        """Unwrap the root key with `guard`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreDamaged."""
+        """Unwrap the root key with `guard`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
         return await self._open(ROOT_KEY_PATH, _ROOT, _apply_unseal_key(self.guard, unseal_key))
 
     async def open_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
@@ -200,7 +200,7 @@ class Custody:
         """Return the seal type, the share plan and the wrapped join key, for a joining node."""
         blob = self.barrier.get_plain(JOIN_KEY_PATH)
         if blob is None:
-            raise StoreDamaged(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
+            raise StoreCorrupt(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
         return self.guard.kind, self.authority(), blob
 
     @property
@@ -215,7 +215,7 @@ class Custody:
         unreachable.
         """
         config, wrapped = (find(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
-        if any(record is None or record[FLAGS_AT] != FLAGS_PLAIN for record in (config, wrapped)):
+        if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped)):
             raise BadRequest("the snapshot does not say how it is opened: nobody could unseal what it would restore")
         kind = _decode_config(config).get("type") if config is not None else None
         if kind != self.seal.kind:
@@ -225,7 +225,7 @@ class Custody:
             )
         if self.seal.stores_keys and wrapped is not None:
             try:
-                await _unwrap_key(wrapped[BODY_AT:], _ROOT, self.seal)
+                await _unwrap_key(wrapped[BODY_OFFSET:], _ROOT, self.seal)
             except UnwrapFailed as error:
                 raise BadRequest(f"this node's seal does not open what the snapshot would restore: {error}") from error
             except SealUnavailable as error:
@@ -310,7 +310,7 @@ class Custody:
     async def _open(self, path: str, purpose: bytes, seal: Seal) -> bytes:
         blob = self.barrier.get_plain(path)
         if blob is None:
-            raise StoreDamaged(f"{path} is missing: restore a snapshot")
+            raise StoreCorrupt(f"{path} is missing: restore a snapshot")
         return await _unwrap_key(blob, purpose, seal)
 
     def _read_plan(self, path: str) -> SharePlan:
@@ -319,7 +319,7 @@ class Custody:
             return NO_PLAN
         shares, threshold = config.get("shares"), config.get("threshold")
         if not isinstance(shares, int) or not isinstance(threshold, int):
-            raise StoreDamaged(f"{path} is not readable: restore a snapshot")
+            raise StoreCorrupt(f"{path} is not readable: restore a snapshot")
         return SharePlan(shares, threshold)
 
     def _config(self, path: str) -> dict[str, object]:
@@ -329,7 +329,7 @@ class Custody:
         try:
             config = codec.unpack(record)
         except CodecInvalid as error:
-            raise StoreDamaged(f"{path} is not readable: restore a snapshot") from error
+            raise StoreCorrupt(f"{path} is not readable: restore a snapshot") from error
         return config if isinstance(config, dict) else {}
 
 
@@ -353,7 +353,7 @@ async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
 
 def _decode_config(record: bytes) -> dict[str, object]:
     try:
-        config = codec.unpack(record[BODY_AT:])
+        config = codec.unpack(record[BODY_OFFSET:])
     except CodecInvalid:
         return {}
     return config if isinstance(config, dict) else {}

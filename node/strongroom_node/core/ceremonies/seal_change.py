@@ -25,7 +25,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.progress import ShareCollector
 from strongroom_storage.seal.protocol import Seal
-from strongroom_storage.seal.shares import check_belongs, join_key
+from strongroom_storage.seal.shares import check_share_length, combine_shares
 
 _NOTHING_STAGED: Final = (
     "no new seal is staged on the active node: put its stanza into the configuration file of every node and reload"
@@ -131,7 +131,7 @@ class SealChange:
             raise BadRequest("incorrect nonce supplied for this seal change")
         threshold = self._custody.authority().threshold
         with refusals("invalid key: "):
-            check_belongs(share, threshold)
+            check_share_length(share, threshold)
         if attempt.shares.has(share):
             raise BadRequest("given key has already been provided during this seal change")
         attempt.shares.add(share)
@@ -140,7 +140,7 @@ class SealChange:
         if shares is None:
             return status, []
         with refusals("invalid key: "):
-            held_key = join_key(shares, threshold)
+            held_key = combine_shares(shares, threshold)
         await self._commit_change(attempt, held_key)
         status |= {"complete": True, "seal_type": attempt.seal.kind}
         return status, await self._notify_nodes(attempt)

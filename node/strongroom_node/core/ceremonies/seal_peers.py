@@ -4,7 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple
 
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded, ForwardRefused, ForwardUnknown
+from strongroom_cluster.forwarding.outcome import (
+    ForwardedRequest,
+    ForwardedResponse,
+    ForwardOutcomeUnknown,
+    ForwardRejected,
+)
 from strongroom_node.core.ceremonies.root_key_store import Custody, check_probe
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.ha.gateway import KIND
@@ -32,8 +37,8 @@ class Peer(NamedTuple):
     """Another node. Messages give its API address too, because its id may be a generated UUID."""
 
     api_address: str
-    send: Callable[[Mapping[str, str], bytes, float], Awaitable[Answer]]
-    """Sends a header and a payload, with a timeout in seconds. Raises ForwardRefused or ForwardUnknown."""
+    send: Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
+    """Sends a header and a payload, with a timeout in seconds. Raises ForwardRejected or ForwardOutcomeUnknown."""
 
 
 async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, probe: bytes = b"") -> list[str]:
@@ -44,8 +49,8 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
         name = f"{node_id} at {peer.api_address}" if peer.api_address else node_id
         try:
             response = await peer.send({KIND: kind, _SEAL_TYPE: seal_type}, probe, PEER_TIMEOUT_SECONDS)
-        except (ForwardRefused, ForwardUnknown):
-            response = Answer({}, b"")
+        except (ForwardRejected, ForwardOutcomeUnknown):
+            response = ForwardedResponse({}, b"")
         if _RESULT not in response.header:
             return f"{name}: unreachable, sealed or of an older version"
         reason = response.payload[:_REASON_BYTES_MAX].decode(errors="replace")
@@ -55,8 +60,8 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
 
 
 async def handle_peer_request(
-    request: Forwarded, custody: Custody, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
-) -> Answer:
+    request: ForwardedRequest, custody: Custody, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
+) -> ForwardedResponse:
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
         if request.header[KIND] == CHECK:
@@ -67,10 +72,10 @@ async def handle_peer_request(
             reason = "" if await custody.is_wrapped_by(custody.seal) else "its seal does not unwrap the stored keys"
     except (StorageError, RequestError) as error:
         reason = str(error) or type(error).__name__
-    return Answer({_RESULT: "failed" if reason else _OK}, reason.encode())
+    return ForwardedResponse({_RESULT: "failed" if reason else _OK}, reason.encode())
 
 
-async def _check_seal(request: Forwarded, custody: Custody, staged: StagedSeal) -> str:
+async def _check_seal(request: ForwardedRequest, custody: Custody, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or custody.seal  # a node that restarted with the new configuration has nothing staged
     not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"

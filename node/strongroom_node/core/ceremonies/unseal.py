@@ -10,7 +10,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import ShareInvalid
 from strongroom_storage.seal.progress import UnsealProgress
-from strongroom_storage.seal.shares import SharePlan, check_belongs, check_share, join_key
+from strongroom_storage.seal.shares import SharePlan, check_share, check_share_length, combine_shares
 
 
 class Newcomer(Protocol):
@@ -75,12 +75,12 @@ class Unsealing:
         if threshold < 1:
             raise BadRequest("no recovery key found")
         with refusals("invalid key: "):
-            check_belongs(share, threshold)
+            check_share_length(share, threshold)
         shares = self._progress.offer(share, threshold, random_uuid())
         if shares is None:
             return None
         try:
-            key = join_key(shares, threshold)
+            key = combine_shares(shares, threshold)
         except ShareInvalid as error:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
         with refusals("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):

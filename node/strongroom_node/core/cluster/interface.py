@@ -3,14 +3,14 @@
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.join import Joining
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.restorer import Restorer
-from strongroom_node.ha.snapshots.stream import Snapshots
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
+from strongroom_node.ha.snapshots.stream import SnapshotStreamer
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
@@ -23,8 +23,8 @@ class Peers(Protocol):
         """Record another node's echo on the active node. Raises BadRequest."""
         ...
 
-    async def answer(self, request: Forwarded) -> Answer:
-        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
+    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
         ...
 
 
@@ -32,7 +32,7 @@ class Archives(Protocol):
     """Snapshot and restore of a cluster's full state."""
 
     @property
-    def snapshots(self) -> Snapshots:
+    def snapshots(self) -> SnapshotStreamer:
         """Return the component that creates snapshots."""
         ...
 
@@ -42,7 +42,7 @@ class Archives(Protocol):
         ...
 
     @property
-    def restorer(self) -> Restorer:
+    def restorer(self) -> SnapshotRestorer:
         """Return the component that replaces the full state with a snapshot."""
         ...
 

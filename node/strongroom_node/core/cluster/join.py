@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from strongroom_cluster.formats import NEWEST
-from strongroom_cluster.join import Candidate
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.join import JoinCandidate
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import Background
 from strongroom_node.core.ceremonies.bodies import JoinBody, read_body
-from strongroom_node.ha.cluster import REMOVED
-from strongroom_node.ha.join.client import Asking, JoinUnanswered
-from strongroom_node.ha.join.pending_member import Newcomer
+from strongroom_node.ha.cluster import REMOVED_MESSAGE
+from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
+from strongroom_node.ha.join.pending_member import PendingMember
 from strongroom_node.ha.join.targets import API_PORT, JoinTarget
-from strongroom_node.ha.log_limiter import Repeats
+from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
@@ -29,7 +29,7 @@ _log = structlog.get_logger("core.ha")
 RETRY_SECONDS: Final = 2.0
 """The delay between join attempts, as in Vault."""
 
-_REASONS: Final = (JoinUnanswered, RequestError, UnwrapFailed, SealUnavailable, SealRefused, SealConfigInvalid)
+_REASONS: Final = (JoinUnavailable, RequestError, UnwrapFailed, SealUnavailable, SealRefused, SealConfigInvalid)
 """The errors after which a join may be retried."""
 
 
@@ -41,7 +41,7 @@ class Joining:
         self._keeper = keeper
         self._is_removed = is_removed
         self._background = Background()
-        self._repeats = Repeats(time.monotonic)
+        self._repeats = LogLimiter(time.monotonic)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
@@ -51,7 +51,7 @@ class Joining:
         """
         if self._keeper.is_initialized:
             if self._keeper.is_sealed and self._is_removed():
-                raise BadRequest(REMOVED)
+                raise BadRequest(REMOVED_MESSAGE)
             return True
         for target in targets:
             target.checked()
@@ -89,16 +89,16 @@ class Joining:
         """Stop retrying."""
         await self._background.stop()
 
-    def _asking(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> Asking:
+    def _asking(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
         settings = self._store.settings
-        return Asking(Candidate(settings.node_id, settings.address, non_voter, NEWEST), targets)
+        return JoinClient(JoinCandidate(settings.node_id, settings.address, non_voter, LATEST_FORMAT), targets)
 
-    async def _ask(self, asking: Asking) -> None:
+    async def _ask(self, asking: JoinClient) -> None:
         invitation = await asking.invitation()
         self._repeats.tell(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
-        await self._keeper.welcome(Newcomer(asking, invitation, self._store))
+        await self._keeper.welcome(PendingMember(asking, invitation, self._store))
 
-    async def _retry_join(self, asking: Asking) -> None:
+    async def _retry_join(self, asking: JoinClient) -> None:
         while not self._keeper.is_initialized:
             try:
                 await self._ask(asking)

@@ -11,31 +11,31 @@ import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import NEWEST
-from strongroom_cluster.forwarding.outcome import Answer, Forwarded
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.postgresql.store import PostgresqlStore
-from strongroom_cluster.write_tracker import note_act
+from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.core import status
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.interface import Loop
-from strongroom_node.ha.address_change import ADDRESS, has_left
+from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
 from strongroom_node.ha.certificate import NodeCertificate
-from strongroom_node.ha.cluster import ECHO, ECHO_SECONDS
-from strongroom_node.ha.cluster_ca import AuthorityStore
+from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
+from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.gateway import KIND, Gateway
-from strongroom_node.ha.readiness import Readiness
-from strongroom_node.ha.root_key_distribution import Succession
-from strongroom_node.ha.roster import NodeRecord, Roster, decode_echo, own_record, shown, shown_leader
+from strongroom_node.ha.readiness import ReadinessProbe
+from strongroom_node.ha.root_key_distribution import RootKeyDistributor
+from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.directory import AllowedFolders
-from strongroom_node.ha.snapshots.restorer import Restorer
-from strongroom_node.ha.snapshots.stream import Snapshots
+from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
+from strongroom_node.ha.snapshots.stream import SnapshotStreamer
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.telemetry.consensus import of_snapshots
-from strongroom_node.telemetry.metrics import Metrics, Reading
+from strongroom_node.telemetry.consensus import collect_snapshot_metrics
+from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 from strongroom_storage.errors import StorageError
 
@@ -67,9 +67,9 @@ class PostgresqlSide:
         config, parts = core.config, core.parts
         self.node_id = store.settings.node_id
         self.store, self.log = store, store.log
-        self.authority = AuthorityStore(store.barrier, core.now)
+        self.authority = ClusterCAStore(store.barrier, core.now)
         self.roster = Roster(store.barrier, time.monotonic)
-        self.succession = Succession(store, self._lock_out)
+        self.succession = RootKeyDistributor(store, self._lock_out)
         self.gateway = Gateway(
             store.log,
             core.pipeline.handle,
@@ -80,15 +80,15 @@ class PostgresqlSide:
             store.traces,
             parts.router.answers_again,
         )
-        self.snapshots = Snapshots(store, partial(status.origin, parts, core.keeper), core.now)
-        folders = AllowedFolders(store.folder, config.snapshot_dirs)
+        self.snapshots = SnapshotStreamer(store, partial(status.origin, parts, core.keeper), core.now)
+        folders = AllowedDirectories(store.folder, config.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
-        self.restorer = Restorer(store, store.restoration, self, core.keeper.custody, self.active_address)
+        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.custody, self.active_address)
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
-        self._own = own_record(config.api_addr, config.cluster_addr, PRODUCT_VERSION)
-        self._readiness = Readiness(store.log)
+        self._own = build_own_record(config.api_addr, config.cluster_addr, PRODUCT_VERSION)
+        self._readiness = ReadinessProbe(store.log)
         self._certificate = NodeCertificate(self.authority, self.node_id, store.connect, core.now)
         self._was_initialized = False
         self._founding: asyncio.TimerHandle | None = None
@@ -173,7 +173,7 @@ class PostgresqlSide:
         """Transfer leadership to another node. Raises Unavailable if there is none."""
         if not await self.log.hand_over():
             raise Unavailable("no other node could take over")
-        note_act()
+        record_side_effect()
 
     def list_peers(self) -> Mapping[str, Peer]:
         """Return every other node by its id, whether or not it is reachable."""
@@ -210,7 +210,7 @@ class PostgresqlSide:
 
     async def _raise_format(self) -> None:
         """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
-        while self.log.members.format < NEWEST:
+        while self.log.members.format < LATEST_FORMAT:
             try:
                 await self.log.raise_format(self.roster.all())
             except ClusterError as error:
@@ -231,7 +231,7 @@ class PostgresqlSide:
                     await self.gateway.send(ECHO, msgpack.encode(told))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("no echo", error=type(error).__name__)
-            await asyncio.sleep(ECHO_SECONDS)
+            await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def _prune_roster(self) -> None:
         began = time.monotonic()
@@ -257,7 +257,7 @@ class PostgresqlSide:
 
     def _has_recent_echo(self, node_id: str) -> bool:
         silence = self.roster.silence_seconds(node_id)
-        return silence is not None and silence < 10 * ECHO_SECONDS
+        return silence is not None and silence < 10 * ECHO_INTERVAL_SECONDS
 
     def _after_apply(self, _index: int) -> None:
         """React to applied entries, which may contain new keys or the initialization."""
@@ -291,15 +291,15 @@ class PostgresqlSide:
             return
         told, known = decode_echo(payload), self.roster.find(node_id).cluster_address
         is_moved = known not in {"", told.cluster_address}
-        if is_moved and not await has_left(self.store.peering, node_id, known.removeprefix("https://"), told):
+        if is_moved and not await has_left_address(self.store.peering, node_id, known.removeprefix("https://"), told):
             _log.warning("node is still where it was, somebody else tells another address", node_id=node_id)
             return
         await self.roster.note(node_id, told)
 
-    async def answer(self, request: Forwarded) -> Answer:
-        """Handle a peer request that any node serves, whether active or not. Raises ForwardRefused."""
-        if request.header.get(KIND) == ADDRESS[KIND]:
-            return Answer({}, self._own.cluster_address.encode())
+    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+        """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
+        if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
+            return ForwardedResponse({}, self._own.cluster_address.encode())
         return await self.succession.answer(request)
 
     # --- status
@@ -316,7 +316,7 @@ class PostgresqlSide:
     def leader(self, active_since: str) -> dict[str, Any]:
         """Return the body of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
-        return shown_leader(record, active_since, is_self=self.log.is_active)
+        return format_leader(record, active_since, is_self=self.log.is_active)
 
     def nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
@@ -324,7 +324,7 @@ class PostgresqlSide:
         for node_id, record in sorted(self.roster.all().items()):
             silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._core.now() - silence
-            told.append(shown(record, heard_at, is_active=node_id == self.log.leader))
+            told.append(format_node(record, heard_at, is_active=node_id == self.log.leader))
         return told
 
     def when_changed(self, listener: Callable[[], None]) -> None:
@@ -340,8 +340,8 @@ class PostgresqlSide:
         ]
         metrics.readings.append(
             lambda: [
-                Reading("raft.apply.waiting", self.store.group.waiting),
-                Reading("postgresql.log.bytes", self.log.log_bytes),
-                *(() if self.store.barrier.is_sealed else of_snapshots(self.auto_snapshots)),
+                MetricReading("raft.apply.waiting", self.store.group.waiting),
+                MetricReading("postgresql.log.bytes", self.log.log_bytes),
+                *(() if self.store.barrier.is_sealed else collect_snapshot_metrics(self.auto_snapshots)),
             ]
         )

@@ -10,22 +10,22 @@ from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.interface import Loop
 from strongroom_node.core.cluster.join import Joining
-from strongroom_node.ha.cluster import Cluster, ClusterFacts
+from strongroom_node.ha.cluster import ClusterNodeInfo, RaftCluster
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.readiness import Readiness
-from strongroom_node.telemetry.consensus import watch_consensus
+from strongroom_node.ha.readiness import ReadinessProbe
+from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
 
 
-class RaftSide(Cluster):
+class RaftSide(RaftCluster):
     """A Raft cluster as used by the node's lifecycle; implements `ClusterSide`."""
 
     def __init__(self, store: RaftStore, core: "Core") -> None:
         config, parts = core.config, core.parts
-        facts = ClusterFacts(
+        facts = ClusterNodeInfo(
             store.settings.node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs
         )
         super().__init__(
@@ -43,7 +43,7 @@ class RaftSide(Cluster):
             autopilot_seconds=config.autopilot_seconds,
         )
         self._core = core
-        self._readiness = Readiness(store.log)
+        self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self
         self.joining = Joining(store, core.keeper, lambda: self.is_removed)
         self.node_id = facts.node_id
@@ -104,4 +104,4 @@ class RaftSide(Cluster):
 
     def watch(self, metrics: Metrics) -> None:
         """Register the metrics of consensus, the journal, peer connections and forwarding."""
-        watch_consensus(self, lambda: self._core.is_active, metrics)
+        register_raft_metrics(self, lambda: self._core.is_active, metrics)

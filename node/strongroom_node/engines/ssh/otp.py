@@ -17,7 +17,7 @@ from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
-from strongroom_storage.crypto.entropy import timed_uuid
+from strongroom_storage.crypto.entropy import generate_uuid7
 from strongroom_storage.transaction import Transaction
 
 PASSWORDS: Final = "otp/"
@@ -83,7 +83,7 @@ async def make(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest("Username is not present is allowed users list")
     if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
         raise BadRequest("Error validating IP: IP does not belong to role")
-    password = timed_uuid(engine.system.now())
+    password = generate_uuid7(engine.system.now())
     record = _build_otp_path(password)
     intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": record}))
     return await intent.settle(

@@ -8,11 +8,11 @@ from typing import Any, Final, Protocol
 import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.join import Candidate, Challenger, JoinRefused, derive_join_key, require_admissible
+from strongroom_cluster.join import JoinCandidate, JoinChallenger, JoinRejected, derive_join_key, require_admissible
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.membership import Members
-from strongroom_node.ha.cluster_ca import AuthorityStore
-from strongroom_node.ha.log_limiter import Repeats
+from strongroom_node.ha.cluster_ca import ClusterCAStore
+from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.roster import NodeRecord, Roster
 from strongroom_node.sdk.errors import BadRequest, Unavailable
@@ -25,7 +25,7 @@ TEXT_CHARACTERS_MAX: Final = 4096
 """Limit on a base64 challenge or response. Both are far smaller."""
 
 
-class SealFacts(Protocol):
+class JoinSealInfo(Protocol):
     """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
 
     def join_record(self) -> tuple[str, SharePlan, bytes]:
@@ -42,7 +42,7 @@ class SealFacts(Protocol):
         ...
 
 
-class Admission:
+class JoinAdmission:
     """Issues join challenges and adds members. `monotonic` returns monotonic seconds."""
 
     def __init__(
@@ -50,9 +50,9 @@ class Admission:
         barrier: Barrier,
         log: RaftLog,
         membership: Membership,
-        authority: AuthorityStore,
+        authority: ClusterCAStore,
         roster: Roster,
-        seal_facts: SealFacts,
+        seal_facts: JoinSealInfo,
         monotonic: Callable[[], float],
     ) -> None:
         self._barrier = barrier
@@ -62,9 +62,9 @@ class Admission:
         self._roster = roster
         self._seal_facts = seal_facts
         self._monotonic = monotonic
-        self._challenger: Challenger | None = None
+        self._challenger: JoinChallenger | None = None
         self._generation = -1
-        self._repeats = Repeats(monotonic)
+        self._repeats = LogLimiter(monotonic)
 
     def close(self) -> None:
         """Wipe the join key, which invalidates outstanding challenges."""
@@ -77,7 +77,7 @@ class Admission:
         kind, plan, wrapped = self._seal_facts.join_record()
         try:
             challenge = self._get_challenger().challenge(node_id, self._monotonic())
-        except JoinRefused as error:
+        except JoinRejected as error:
             raise BadRequest(str(error)) from error
         return {
             "challenge": base64.b64encode(challenge).decode(),
@@ -85,7 +85,7 @@ class Admission:
             "seal_config": {"type": kind, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
         }
 
-    async def answer(self, candidate: Candidate, challenge: str, proof: str) -> dict[str, Any]:
+    async def answer(self, candidate: JoinCandidate, challenge: str, proof: str) -> dict[str, Any]:
         """Verify that a node holds the join key, add it as a learner, and return its credentials.
 
         Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
@@ -98,13 +98,13 @@ class Admission:
             if credentials is None:
                 raise Unavailable("the cluster has no certificate authority yet")
             grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
-        except JoinRefused as error:
+        except JoinRejected as error:
             self._repeats.tell(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
             raise BadRequest(str(error)) from error
         _log.info("node let in", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter)
         return {"grant": base64.b64encode(grant).decode()}
 
-    async def _add_learner(self, candidate: Candidate) -> None:
+    async def _add_learner(self, candidate: JoinCandidate) -> None:
         """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
         members = self._log.members
         require_admissible(members, candidate, self._log.peers())
@@ -119,26 +119,26 @@ class Admission:
             _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
         await self._membership.change(lambda now: _add_candidate(now, candidate))
 
-    def _get_challenger(self) -> Challenger:
+    def _get_challenger(self) -> JoinChallenger:
         """Return the challenger for the current root key."""
         generation = self._barrier.generation("keys")
         if self._challenger is None or generation != self._generation:
             self.close()
-            self._challenger = Challenger(derive_join_key(self._barrier.keys.root_key()))
+            self._challenger = JoinChallenger(derive_join_key(self._barrier.keys.root_key()))
             self._generation = generation
         return self._challenger
 
 
-def _add_candidate(members: Members, candidate: Candidate) -> Members:
-    """Return the members with the candidate as a learner. Raises JoinRefused if it is no longer admissible."""
+def _add_candidate(members: Members, candidate: JoinCandidate) -> Members:
+    """Return the members with the candidate as a learner. Raises JoinRejected if it is no longer admissible."""
     require_admissible(members, candidate)
     return members.with_learner(candidate.node_id, candidate.address)
 
 
-def _remove_predecessor(members: Members, candidate: Candidate, peers: list[PeerStatus]) -> Members:
+def _remove_predecessor(members: Members, candidate: JoinCandidate, peers: list[PeerStatus]) -> Members:
     """Return the members without the old node of the candidate's ID.
 
-    Raises JoinRefused if that is no longer allowed.
+    Raises JoinRejected if that is no longer allowed.
     """
     require_admissible(members, candidate, peers)
     return members.without(candidate.node_id)

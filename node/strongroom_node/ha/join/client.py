@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
-from strongroom_cluster.join import Candidate, Grant, JoinFailed, answer, open_grant
+from strongroom_cluster.join import JoinCandidate, JoinFailed, JoinGrant, open_grant, solve_challenge
 from strongroom_node.ha.join.targets import JoinTarget
-from strongroom_node.ha.log_limiter import Repeats
+from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.loading import load
 from strongroom_storage.crypto.secret import SecretBytes
@@ -29,19 +29,19 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("core.ha")
 
-ASK_SECONDS_MAX: Final = 10.0
-REPLY_BYTES_MAX: Final = 1 << 20
+REQUEST_TIMEOUT_SECONDS: Final = 10.0
+RESPONSE_BYTES_MAX: Final = 1 << 20
 _SHARES_MAX: Final = 255
 _CHALLENGE: Final = "sys/storage/raft/bootstrap/challenge"
 _ANSWER: Final = "sys/storage/raft/bootstrap/answer"
 
 
-class JoinUnanswered(Exception):
+class JoinUnavailable(Exception):
     """No member was reachable, or none accepted this node. The message gives the reason, for logs and the operator."""
 
 
 @dataclass(frozen=True, slots=True)
-class Invitation:
+class JoinInvitation:
     """A member's response to a join attempt: its address, the seal configuration, and the wrapped join key."""
 
     target: JoinTarget
@@ -51,16 +51,16 @@ class Invitation:
     wrapped_join_key: bytes = field(repr=False)
 
 
-class Asking:
+class JoinClient:
     """The join client. It contacts `targets` in order on behalf of `candidate`."""
 
-    def __init__(self, candidate: Candidate, targets: Sequence[JoinTarget]) -> None:
+    def __init__(self, candidate: JoinCandidate, targets: Sequence[JoinTarget]) -> None:
         self.candidate = candidate
         self._targets = tuple(targets)
-        self._repeats = Repeats(time.monotonic)
+        self._repeats = LogLimiter(time.monotonic)
 
-    async def invitation(self) -> Invitation:
-        """Return an invitation from the first target that provides one. Raises JoinUnanswered."""
+    async def invitation(self) -> JoinInvitation:
+        """Return an invitation from the first target that provides one. Raises JoinUnavailable."""
         reasons = []
         for target in self._targets:
             try:
@@ -71,25 +71,25 @@ class Asking:
             for address in addresses:
                 try:
                     return _parse_invitation(target, address, await self._request_challenge(target, address))
-                except (JoinUnanswered, RequestError) as error:
+                except (JoinUnavailable, RequestError) as error:
                     reasons.append(f"{address}: {_format_error(error)}")
-        raise JoinUnanswered("; ".join(reasons) or "there is nobody to ask")
+        raise JoinUnavailable("; ".join(reasons) or "there is nobody to ask")
 
-    async def grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
-        """Prove possession of the join key and return the grant. Raises JoinUnanswered."""
+    async def grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
+        """Prove possession of the join key and return the grant. Raises JoinUnavailable."""
         try:
             return await self._request_grant(invitation, join_key)
-        except JoinUnanswered as error:
+        except JoinUnavailable as error:
             told = {"address": invitation.address, "reason": str(error)}
             self._repeats.tell(_log.info, "invitation not kept, others are asked", **told)
             return await self._request_grant(await self.invitation(), join_key)
 
-    async def _request_grant(self, invitation: Invitation, join_key: SecretBytes) -> Grant:
+    async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         candidate = self.candidate
         told = await self._request_challenge(invitation.target, invitation.address)
         challenge = _decode_field(told, "challenge")
         try:
-            proof = answer(join_key, challenge, candidate)
+            proof = solve_challenge(join_key, challenge, candidate)
             body = {
                 "server_id": candidate.node_id,
                 "cluster_addr": candidate.address,
@@ -101,17 +101,17 @@ class Asking:
             granted = await self._post(invitation.target, invitation.address, _ANSWER, body)
             return open_grant(join_key, _decode_field(granted, "grant"), challenge, candidate)
         except JoinFailed as error:
-            raise JoinUnanswered(str(error)) from error
+            raise JoinUnavailable(str(error)) from error
 
     async def _request_challenge(self, target: JoinTarget, address: str) -> dict[str, Any]:
         return await self._post(target, address, _CHALLENGE, {"server_id": self.candidate.node_id})
 
     async def _post(self, target: JoinTarget, address: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Send a POST request and return the response's `data`. Raises JoinUnanswered."""
+        """Send a POST request and return the response's `data`. Raises JoinUnavailable."""
         await load("aiohttp")
         import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
 
-        timeout = aiohttp.ClientTimeout(total=ASK_SECONDS_MAX)
+        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
         url = f"{address.rstrip('/')}/v1/{path}"
         tls: Any = target.context() if address.startswith("https:") else False
         try:
@@ -130,9 +130,9 @@ class Asking:
                 content = await _read_body(reply)
                 status = reply.status
         except TimeoutError as error:
-            raise JoinUnanswered("no answer in time") from error
+            raise JoinUnavailable("no answer in time") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise JoinUnanswered(_describe_connection_error(error)) from error
+            raise JoinUnavailable(_describe_connection_error(error)) from error
         return _parse_response(status, content)
 
 
@@ -148,8 +148,8 @@ async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
     parts = bytearray()
     async for part in reply.content.iter_chunked(1 << 16):
         parts += part
-        if len(parts) > REPLY_BYTES_MAX:
-            raise JoinUnanswered("the response is too large")
+        if len(parts) > RESPONSE_BYTES_MAX:
+            raise JoinUnavailable("the response is too large")
     return bytes(parts)
 
 
@@ -157,16 +157,16 @@ def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
         told = msgspec.json.decode(content)
     except msgspec.DecodeError as error:
-        raise JoinUnanswered(f"status {status}, and no JSON") from error
+        raise JoinUnavailable(f"status {status}, and no JSON") from error
     data = told.get("data") if isinstance(told, dict) else None
     if status != 200 or not isinstance(data, dict):
         errors = told.get("errors") if isinstance(told, dict) else None
         words = "; ".join(str(each) for each in errors[:4]) if isinstance(errors, list) else ""
-        raise JoinUnanswered(f"status {status} {words}".strip()[:400])
+        raise JoinUnavailable(f"status {status} {words}".strip()[:400])
     return data
 
 
-def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) -> Invitation:
+def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) -> JoinInvitation:
     seal = told.get("seal_config")
     kind, shares, threshold = (
         (seal.get("type"), seal.get("secret_shares"), seal.get("secret_threshold"))
@@ -179,8 +179,8 @@ def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) ->
         and isinstance(threshold, int)
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
-        raise JoinUnanswered("the answer does not tell the seal")
-    return Invitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
+        raise JoinUnavailable("the answer does not tell the seal")
+    return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
 
 
 def _decode_field(told: dict[str, Any], name: str) -> bytes:
@@ -190,7 +190,7 @@ def _decode_field(told: dict[str, Any], name: str) -> bytes:
             return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         pass
-    raise JoinUnanswered(f"the answer has no {name}")
+    raise JoinUnavailable(f"the answer has no {name}")
 
 
 def _format_error(error: Exception) -> str:

@@ -5,25 +5,25 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.ha.join.client import Asking, Invitation, JoinUnanswered
+from strongroom_node.ha.join.client import JoinClient, JoinInvitation, JoinUnavailable
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.shares import SharePlan
 
 _log = structlog.get_logger("core.ha")
 
-ARRIVAL_SECONDS_MAX: Final = 600.0
+DATA_TIMEOUT_SECONDS: Final = 600.0
 """Timeout for the cluster's data to arrive, as a snapshot or as log entries."""
 
 _PAUSE_SECONDS: Final = 1.0
 
 
-class Newcomer:
+class PendingMember:
     """Holds an invitation until the node is unsealed."""
 
-    def __init__(self, asking: Asking, invitation: Invitation, store: RaftStore) -> None:
+    def __init__(self, asking: JoinClient, invitation: JoinInvitation, store: RaftStore) -> None:
         self._asking = asking
         self._invitation = invitation
         self._store = store
@@ -48,13 +48,13 @@ class Newcomer:
         """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
         try:
             grant = await self._asking.grant(self._invitation, join_key)
-        except JoinUnanswered as error:
+        except JoinUnavailable as error:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
         _log.info("let in", members=",".join(grant.members.addresses))
         store = self._store
         await store.enter(grant.credentials)
         try:
-            async with asyncio.timeout(ARRIVAL_SECONDS_MAX) as self._arrival:
+            async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._arrival:
                 while not await self._is_up_to_date():
                     await store.log.until_applied(store.log.applied_index + 1, _PAUSE_SECONDS)
         except TimeoutError as error:
@@ -75,6 +75,6 @@ class Newcomer:
         """
         try:
             await self._store.log.read_index()
-        except ProposalRefused:
+        except ProposalRejected:
             return False
         return self._store.barrier.keyring.is_initialized

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
 
-from strongroom_cluster.tcp_ports import read_port
+from strongroom_cluster.tcp_ports import parse_port
 from strongroom_node.sdk.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
@@ -74,7 +74,7 @@ class JoinTarget:
 def parse_discovery(text: str) -> tuple[str, int]:
     """Parse `provider=dns name=... [port=...]` into a name and a port (0 for the default). Raises BadRequest."""
     pairs = dict(part.partition("=")[::2] for part in text.split())
-    provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), read_port(pairs.pop("port", "0"))
+    provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), parse_port(pairs.pop("port", "0"))
     if provider != "dns":
         raise BadRequest(f'auto_join provider "{provider[:40]}" is not available in this version; there is dns')
     if not name or pairs or port is None:

@@ -14,9 +14,16 @@ from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.raft.restore.staging import SPARE_BYTES
-from strongroom_node.ha.io_thread import Worker
-from strongroom_node.ha.snapshots.directory import INCOMPLETE, SUFFIX, AllowedFolders, Folder, FolderRefused, Stored
-from strongroom_node.ha.snapshots.stream import Snapshots
+from strongroom_node.ha.io_thread import IOThread
+from strongroom_node.ha.snapshots.directory import (
+    INCOMPLETE,
+    SUFFIX,
+    AllowedDirectories,
+    DirectoryNotAllowed,
+    SnapshotDirectory,
+    SnapshotFile,
+)
+from strongroom_node.ha.snapshots.stream import SnapshotStreamer
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError
@@ -29,7 +36,7 @@ SCHEDULES_MAX: Final = 64
 RETRY_SECONDS: Final = 300.0
 """Retry delay after a failure, unless the schedule's interval is shorter."""
 
-LOOK_SECONDS_MAX: Final = 60.0
+POLL_INTERVAL_SECONDS_MAX: Final = 60.0
 _STRIDE_BYTES: Final = 16 << 20
 _PREFIX_CHARACTERS_MAX: Final = 100
 _ERROR_CHARACTERS_MAX: Final = 500
@@ -38,7 +45,7 @@ _FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
 _STAMP: Final = r"-\d{8}T\d{6}Z-\d+"
 
 
-class Schedule(Struct, frozen=True, kw_only=True):
+class SnapshotSchedule(Struct, frozen=True, kw_only=True):
     """A snapshot schedule, with Vault's field names. `interval` is in seconds and `local_max_space` in bytes."""
 
     interval: int = 0
@@ -63,7 +70,7 @@ class Schedule(Struct, frozen=True, kw_only=True):
         return ""
 
 
-class Outcome(Struct, frozen=True, kw_only=True):
+class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never."""
 
     errors: int = 0
@@ -75,14 +82,14 @@ class Outcome(Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class SnapshotAttempt:
     """A snapshot in progress."""
 
     started: float
     url: str
 
 
-def next_start(schedule: Schedule, outcome: Outcome, now: float) -> float:
+def compute_next_start(schedule: SnapshotSchedule, outcome: ScheduleStatus, now: float) -> float:
     """Return when the next snapshot is due. A new schedule, or one missed without a leader, is due immediately."""
     if not outcome.tried:
         return now
@@ -90,7 +97,7 @@ def next_start(schedule: Schedule, outcome: Outcome, now: float) -> float:
     return outcome.tried + pause
 
 
-class Observer(Protocol):
+class SnapshotObserver(Protocol):
     """The metrics sink for automated snapshots."""
 
     def snapshot_saved(self, name: str, seconds: float, size: int) -> None:
@@ -112,9 +119,9 @@ class AutoSnapshots:
     def __init__(
         self,
         barrier: Barrier,
-        snapshots: Snapshots,
-        folders: AllowedFolders,
-        observer: Callable[[], Observer],
+        snapshots: SnapshotStreamer,
+        folders: AllowedDirectories,
+        observer: Callable[[], SnapshotObserver],
         now: Callable[[], float],
     ) -> None:
         self._schedules = barrier.view("core/raft/snapshot-auto/")
@@ -123,9 +130,9 @@ class AutoSnapshots:
         self._folders = folders
         self._observer = observer
         self._now = now
-        self._worker = Worker("auto-snapshot")
-        self._attempts: dict[str, Attempt] = {}
-        self._unwritten: dict[str, Outcome] = {}  # outcomes not persisted, as on a full disk
+        self._worker = IOThread("auto-snapshot")
+        self._attempts: dict[str, SnapshotAttempt] = {}
+        self._unwritten: dict[str, ScheduleStatus] = {}  # outcomes not persisted, as on a full disk
         self._changed = asyncio.Event()
         self.usage: dict[str, tuple[int, int]] = {}
         """Each schedule's file count and total bytes on this node, as of its last snapshot."""
@@ -136,17 +143,17 @@ class AutoSnapshots:
         """Return the names of all schedules."""
         return self._schedules.list_page("", limit=SCHEDULES_MAX)
 
-    def schedule(self, name: str) -> Schedule | None:
+    def schedule(self, name: str) -> SnapshotSchedule | None:
         """Return the named schedule, or None if it does not exist."""
         return self._schedules.get_checked(name, _decode_schedule) if _NAME.fullmatch(name) else None
 
-    def outcome(self, name: str) -> Outcome:
+    def outcome(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
-        written = self._outcomes.get_checked(name, _decode_outcome) or Outcome()
+        written = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
         known = self._unwritten.get(name)
         return known if known is not None and known.tried > written.tried else written
 
-    def attempt(self, name: str) -> Attempt | None:
+    def attempt(self, name: str) -> SnapshotAttempt | None:
         """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
         return self._attempts.get(name)
 
@@ -158,12 +165,12 @@ class AutoSnapshots:
             known = tx.get_checked(name, _decode_schedule)
             if known is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
-            schedule = replace(known or Schedule(), **changes)
+            schedule = replace(known or SnapshotSchedule(), **changes)
             if fault := schedule.fault():
                 raise BadRequest(fault)
             try:
                 self._folders.place(schedule.path_prefix)
-            except FolderRefused as error:
+            except DirectoryNotAllowed as error:
                 raise BadRequest(str(error)) from error
             tx.put(name, msgpack.encode(schedule))
         await tx.commit()
@@ -188,12 +195,13 @@ class AutoSnapshots:
             self._changed.clear()
             now = self._now()
             due = sorted(
-                (next_start(schedule, self.outcome(name), now), name) for name, schedule in self._iter_schedules()
+                (compute_next_start(schedule, self.outcome(name), now), name)
+                for name, schedule in self._iter_schedules()
             )
             if due and due[0][0] <= now:
                 await self.take(due[0][1])
                 continue
-            pause = min(due[0][0] - now, LOOK_SECONDS_MAX) if due else LOOK_SECONDS_MAX
+            pause = min(due[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if due else POLL_INTERVAL_SECONDS_MAX
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._changed.wait()
@@ -202,7 +210,7 @@ class AutoSnapshots:
         """Stop the worker thread."""
         self._worker.close()
 
-    def _iter_schedules(self) -> Iterator[tuple[str, Schedule]]:
+    def _iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
         for name in self.names():
             schedule = self.schedule(name)
             if schedule is not None:
@@ -216,7 +224,7 @@ class AutoSnapshots:
         started, clock = self._now(), time.monotonic()
         try:
             path, size = await self._save(name, schedule, started)
-        except (OSError, FolderRefused, RequestError, StorageError) as error:
+        except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
             self._observer().snapshot_failed(name)
@@ -229,10 +237,10 @@ class AutoSnapshots:
         self._observer().snapshot_saved(name, time.monotonic() - clock, size)
         await self._rotate(name, schedule)
         await self._record_outcome(
-            name, Outcome(tried=started, started=started, ended=self._now(), url=f"file://{path}")
+            name, ScheduleStatus(tried=started, started=started, ended=self._now(), url=f"file://{path}")
         )
 
-    async def _record_outcome(self, name: str, outcome: Outcome) -> None:
+    async def _record_outcome(self, name: str, outcome: ScheduleStatus) -> None:
         with self._outcomes.transaction() as tx:
             if tx.at(self._schedules).get(name) is None:
                 return
@@ -245,9 +253,9 @@ class AutoSnapshots:
         else:
             del self._unwritten[name]
 
-    async def _save(self, name: str, schedule: Schedule, started: float) -> tuple[Path, int]:
+    async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
-        with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
+        with await self._worker.run(SnapshotDirectory, self._folders.place(schedule.path_prefix)) as folder:
             for left in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)):
                 await self._worker.run(folder.delete, left.name)  # left by an interrupted save
             before = sum(
@@ -259,7 +267,7 @@ class AutoSnapshots:
                 first = await anext(pieces)
                 stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
                 final = f"{schedule.file_prefix}-{name}-{stamp}-{pieces.index}{SUFFIX}"
-                self._attempts[name] = Attempt(started, f"file://{folder.path / final}")
+                self._attempts[name] = SnapshotAttempt(started, f"file://{folder.path / final}")
                 draft = final + INCOMPLETE
                 try:
                     await self._worker.run(folder.create, draft)
@@ -276,7 +284,7 @@ class AutoSnapshots:
                 pieces.close()
             return folder.path / final, pieces.size
 
-    async def _write(self, data: bytes, folder: Folder, schedule: Schedule, total: int) -> None:
+    async def _write(self, data: bytes, folder: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
         if total > schedule.local_max_space:
             raise OSError(
                 f"with it the snapshots would take more than local_max_space, {schedule.local_max_space} bytes"
@@ -285,19 +293,19 @@ class AutoSnapshots:
             raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {folder.path}")
         await self._worker.run(folder.write, data)
 
-    async def _rotate(self, name: str, schedule: Schedule) -> None:
+    async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:
         """Delete the oldest snapshots in excess of `retain`."""
         clock = time.monotonic()
         try:
-            with await self._worker.run(Folder, self._folders.place(schedule.path_prefix)) as folder:
-                stored: list[Stored] = await self._worker.run(
+            with await self._worker.run(SnapshotDirectory, self._folders.place(schedule.path_prefix)) as folder:
+                stored: list[SnapshotFile] = await self._worker.run(
                     folder.stored, _build_name_pattern(name, schedule, SUFFIX)
                 )
                 kept = stored[-schedule.retain :]
                 for old in stored[: -schedule.retain]:
                     await self._worker.run(folder.delete, old.name)
                     _log.info("old automatic snapshot deleted", schedule=name, path=str(folder.path / old.name))
-        except (OSError, FolderRefused) as error:
+        except (OSError, DirectoryNotAllowed) as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
             return
         self.usage[name] = (len(kept), sum(each.size for each in kept))
@@ -305,14 +313,14 @@ class AutoSnapshots:
             self._observer().snapshots_rotated(name, time.monotonic() - clock)
 
 
-def _build_name_pattern(name: str, schedule: Schedule, ending: str) -> re.Pattern[str]:
+def _build_name_pattern(name: str, schedule: SnapshotSchedule, ending: str) -> re.Pattern[str]:
     """Return a pattern that matches this schedule's file names and no other schedule's."""
     return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _STAMP + re.escape(ending))
 
 
-def _decode_schedule(packed: bytes) -> Schedule:
-    return msgpack.decode(packed, type=Schedule)
+def _decode_schedule(packed: bytes) -> SnapshotSchedule:
+    return msgpack.decode(packed, type=SnapshotSchedule)
 
 
-def _decode_outcome(packed: bytes) -> Outcome:
-    return msgpack.decode(packed, type=Outcome)
+def _decode_outcome(packed: bytes) -> ScheduleStatus:
+    return msgpack.decode(packed, type=ScheduleStatus)

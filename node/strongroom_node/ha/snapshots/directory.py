@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final, Self
 
-from strongroom_storage.files import open_below
+from strongroom_storage.files import open_subdirectory
 
 INCOMPLETE: Final = ".incomplete"
 SUFFIX: Final = ".snap"
@@ -20,12 +20,12 @@ _PARTS_MAX: Final = 32
 _PART_BYTES_MAX: Final = 255
 
 
-class FolderRefused(Exception):
+class DirectoryNotAllowed(Exception):
     """A directory may not be used. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ConfinedPath:
     """A directory under a trusted root. Missing `parts` are created."""
 
     root: Path
@@ -38,54 +38,56 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class SnapshotFile:
     """A completed snapshot file of a schedule. Names sort chronologically."""
 
     name: str
     size: int
 
 
-class AllowedFolders:
+class AllowedDirectories:
     """The allowed directories: `snapshots/` under the node's `storage` directory, and those in `configured`."""
 
     def __init__(self, storage: Path, configured: tuple[str, ...] = ()) -> None:
         self._storage = storage.absolute()
         self._roots = tuple(Path(os.path.normpath(folder)) for folder in configured if os.path.isabs(folder))  # noqa: PTH117
 
-    def place(self, prefix: str) -> Place:
-        """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises FolderRefused."""
+    def place(self, prefix: str) -> ConfinedPath:
+        """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
         given = PurePosixPath(prefix)
         if not prefix or "\x00" in prefix or ".." in given.parts or not prefix.isprintable():
-            raise FolderRefused("path_prefix must be a path without .. in it")
+            raise DirectoryNotAllowed("path_prefix must be a path without .. in it")
         if len(given.parts) > _PARTS_MAX or any(len(part.encode()) > _PART_BYTES_MAX for part in given.parts):
-            raise FolderRefused("path_prefix is too long")
+            raise DirectoryNotAllowed("path_prefix is too long")
         if not given.is_absolute():
-            return Place(self._storage, (NAME, *given.parts))
+            return ConfinedPath(self._storage, (NAME, *given.parts))
         for root, below in ((self._storage, (NAME,)), *((root, ()) for root in self._roots)):
             whole = root.joinpath(*below)
             if given.is_relative_to(whole):
-                return Place(root, (*below, *given.relative_to(whole).parts))
-        raise FolderRefused(
+                return ConfinedPath(root, (*below, *given.relative_to(whole).parts))
+        raise DirectoryNotAllowed(
             f"snapshots may be written below {self._storage / NAME} and the folders of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"
         )
 
 
-class Folder:
+class SnapshotDirectory:
     """An open directory with at most one file being written. Calls block; only one thread may use it at a time."""
 
-    def __init__(self, place: Place) -> None:
-        """Open the directory, creating missing components. Raises FolderRefused."""
+    def __init__(self, place: ConfinedPath) -> None:
+        """Open the directory, creating missing components. Raises DirectoryNotAllowed."""
         self.path = place.path
         self._file = self._handle = -1
         self._handle = self._open_directory(place)
 
     @staticmethod
-    def _open_directory(place: Place) -> int:
+    def _open_directory(place: ConfinedPath) -> int:
         try:
-            return open_below(place.root, place.parts)
+            return open_subdirectory(place.root, place.parts)
         except OSError as error:
-            raise FolderRefused(f"{error.filename} cannot be used: {error.strerror}; links are not followed") from error
+            raise DirectoryNotAllowed(
+                f"{error.filename} cannot be used: {error.strerror}; links are not followed"
+            ) from error
 
     def __enter__(self) -> Self:
         """Return the open directory."""
@@ -135,7 +137,7 @@ class Folder:
         except FileNotFoundError:
             return
 
-    def stored(self, pattern: re.Pattern[str]) -> list[Stored]:
+    def stored(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
         """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
         found = []
         for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib does not support descriptors
@@ -146,5 +148,5 @@ class Folder:
             except FileNotFoundError:
                 continue
             if stat.S_ISREG(about.st_mode) and about.st_uid == os.geteuid() and about.st_nlink == 1:
-                found.append(Stored(name, about.st_size))
+                found.append(SnapshotFile(name, about.st_size))
         return found

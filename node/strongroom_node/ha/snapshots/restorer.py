@@ -10,15 +10,15 @@ from typing import Final, Protocol
 import structlog
 
 from strongroom_cluster.archive.tar import ArchiveInvalid
-from strongroom_cluster.archive.unpack import ForeignKeys, Present, Unpacked, unpack
+from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, RestoreContext, UnpackedArchive, unpack_archive
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalRefused, ProposalUnknown
+from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.messages import STAGE_ID_BYTES
-from strongroom_cluster.raft.restore.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StageRefused
+from strongroom_cluster.raft.restore.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StagingRejected
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.ha.io_thread import Worker
-from strongroom_node.ha.join.admission import SealFacts
+from strongroom_node.ha.io_thread import IOThread
+from strongroom_node.ha.join.admission import JoinSealInfo
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -38,7 +38,7 @@ _CARRIED: Final = ("authorities",)
 _NODES_MAX: Final = 1024
 
 
-class Target(Protocol):
+class RestoreTarget(Protocol):
     """Installs a restored state. Each HA storage has its own implementation."""
 
     @property
@@ -49,7 +49,8 @@ class Target(Protocol):
     async def restore(self, draft: StageDraft) -> int:
         """Replace the state on every node with a finished draft, and return the index at which it takes effect.
 
-        Raises ProposalRefused or StageRefused if nothing changed, or ProposalUnknown if the outcome is unknown.
+        Raises ProposalRejected or StagingRejected if nothing changed, or ProposalOutcomeUnknown if the outcome is
+        unknown.
         """
         ...
 
@@ -58,7 +59,7 @@ class Target(Protocol):
         ...
 
 
-class RaftTarget:
+class RaftRestoreTarget:
     """Stages a state on a majority, then installs it with a log entry."""
 
     def __init__(self, store: RaftStore) -> None:
@@ -66,7 +67,7 @@ class RaftTarget:
         self.folder = store.stages.folder
 
     async def restore(self, draft: StageDraft) -> int:
-        """Stage the draft and restore it through the log; see `Target`."""
+        """Stage the draft and restore it through the log; see `RestoreTarget`."""
         stage = random_bytes(STAGE_ID_BYTES)
         self._store.stages.adopt(draft, stage)
         return await self._store.log.restore(stage)
@@ -76,21 +77,21 @@ class RaftTarget:
         self._store.log.core.restoration.end(reason)
 
 
-class Membership(Protocol):
+class FreezableMembership(Protocol):
     """The cluster's membership, which must be frozen while a restore replaces the node records."""
 
     is_frozen: bool
 
 
-class Restorer:
+class SnapshotRestorer:
     """Runs one restore at a time. `active_address` returns the active node's API address, or "" if it is unknown."""
 
     def __init__(
         self,
         store: ClusterStore,
-        target: Target,
-        membership: Membership,
-        seal_facts: SealFacts,
+        target: RestoreTarget,
+        membership: FreezableMembership,
+        seal_facts: JoinSealInfo,
         active_address: Callable[[], str],
     ) -> None:
         self._store = store
@@ -98,7 +99,7 @@ class Restorer:
         self._membership = membership
         self._seal_facts = seal_facts
         self._active_address = active_address
-        self._worker = Worker("restore")
+        self._worker = IOThread("restore")
         self._running: asyncio.Future[None] | None = None
         self._is_busy = False
         self._is_stopping = False
@@ -199,13 +200,13 @@ class Restorer:
                 snapshot_index=unpacked.contents.index,
                 has_same_keys=unpacked.has_same_keys,
             )
-        except (ProposalRefused, StageRefused, OSError) as error:
+        except (ProposalRejected, StagingRejected, OSError) as error:
             _log.warning("snapshot not restored", reason=str(error))
             raise Unavailable(f"the snapshot was not restored, nothing has changed: {error}") from error
-        except ProposalUnknown as error:
+        except ProposalOutcomeUnknown as error:
             _log.error("snapshot perhaps restored", reason=str(error))
             raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
-        except ForeignKeys as error:
+        except ArchiveKeysMismatch as error:
             raise BadRequest(
                 "the snapshot was made under other unseal keys than today's; with snapshot-force (operator raft"
                 " snapshot restore -force) it is restored anyway, and every node stays sealed until it is opened with"
@@ -221,8 +222,8 @@ class Restorer:
             await self._worker.run(_remove_file, file)
             self._is_busy = False
 
-    async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> Unpacked:
-        """Verify and stage the archive. Raises ArchiveInvalid, StageRefused, or BadRequest for a different seal."""
+    async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> UnpackedArchive:
+        """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
         found: dict[bytes, bytes | None] = {}
 
         def judge(get: Get) -> None:
@@ -230,28 +231,30 @@ class Restorer:
 
         present = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(
-            lambda: unpack(file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping)
+            lambda: unpack_archive(
+                file, draft, present, judge, is_forced=is_forced, is_stopping=lambda: self._is_stopping
+            )
         )
         await self._seal_facts.require_restorable(found.get)
         if self._is_stopping:
-            raise StageRefused("the node stops")
+            raise StagingRejected("the node stops")
         return unpacked
 
     async def _reserve_index(self) -> int:
         """Commit an empty write to get an index that no record has, so that caches detect the replaced records."""
         try:
             return await self._store.log.propose(encode_write(()))
-        except ProposalUnknown as error:
-            raise ProposalRefused(str(error)) from error  # the write was empty, so nothing changed
+        except ProposalOutcomeUnknown as error:
+            raise ProposalRejected(str(error)) from error  # the write was empty, so nothing changed
 
-    def _collect_preserved_state(self, index: int) -> Present:
+    def _collect_preserved_state(self, index: int) -> RestoreContext:
         """Collect the current state that survives the restore: the node records and the cluster's CAs."""
         barrier = self._store.barrier
         view = barrier.view(_VIEW)
         names = [*_CARRIED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         carried = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
         own = ((_VIEW + _NODES).encode(),)
-        return Present(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
+        return RestoreContext(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
 
 
 def _write_all(handle: int, data: bytes) -> None:

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.archive.layout import Facts, SumsSeal
-from strongroom_cluster.archive.writer import Archive
+from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.port import ClusterStore
-from strongroom_cluster.raft.snapshot import Moment
+from strongroom_cluster.raft.snapshot import ReadView
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -24,7 +24,7 @@ SAVES_MAX: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class SnapshotSource:
     """An archive's metadata about its source, except for the time and the key term."""
 
     product: str
@@ -33,20 +33,20 @@ class Origin:
     seal: Mapping[str, Any] = field(default_factory=dict)
 
 
-class Snapshots:
+class SnapshotStreamer:
     """Creates archives of a node's store. `now` returns Unix seconds."""
 
-    def __init__(self, store: ClusterStore, origin: Callable[[], Origin], now: Callable[[], float]) -> None:
+    def __init__(self, store: ClusterStore, origin: Callable[[], SnapshotSource], now: Callable[[], float]) -> None:
         self._store = store
         self._origin = origin
         self._now = now
         self._executor = ThreadPoolExecutor(SAVES_MAX, thread_name_prefix="snapshot")
-        self._open: set[ArchivePieces] = set()
+        self._open: set[ArchiveStream] = set()
 
-    def pieces(self) -> "ArchivePieces":
+    def pieces(self) -> "ArchiveStream":
         """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
         self.require_room()
-        return ArchivePieces(self)
+        return ArchiveStream(self)
 
     def require_room(self) -> None:
         """Raise Unavailable if too many snapshots are in progress."""
@@ -63,12 +63,12 @@ class Snapshots:
         self.stop()
         self._executor.shutdown(wait=True)
 
-    def begin(self, pieces: "ArchivePieces") -> "Making":
+    def begin(self, pieces: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_room()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
-        seal, term = SumsSeal(barrier.keys.root_key()), barrier.keyring.status().term
-        facts = Facts(
+        seal, term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
+        facts = ArchiveOrigin(
             origin.product,
             format_micros(micros(int(now))),
             int(now),
@@ -78,35 +78,35 @@ class Snapshots:
             term,
         )
         moment, index, at = self._store.moment()
-        archive = Archive(moment, (index, at), self._store.log.members, facts, seal)
+        archive = ArchiveWriter(moment, (index, at), self._store.log.members, facts, seal)
         self._open.add(pieces)
         _log.info("snapshot begun", index=index)
-        return Making(moment, index, archive, archive.pieces(), self._executor)
+        return ArchiveInProgress(moment, index, archive, archive.pieces(), self._executor)
 
-    def ended(self, pieces: "ArchivePieces") -> None:
+    def ended(self, pieces: "ArchiveStream") -> None:
         """Unregister an archive that is complete or aborted."""
         self._open.discard(pieces)
 
 
 @dataclass(slots=True)
-class Making:
+class ArchiveInProgress:
     """An archive in progress."""
 
-    moment: Moment
+    moment: ReadView
     index: int
-    archive: Archive
+    archive: ArchiveWriter
     iterator: Iterator[bytes]
     executor: ThreadPoolExecutor
     began: float = field(default_factory=time.monotonic)
     size: int = 0
 
 
-class ArchivePieces:
+class ArchiveStream:
     """The chunks of one archive, produced on demand on a thread."""
 
-    def __init__(self, owner: Snapshots) -> None:
+    def __init__(self, owner: SnapshotStreamer) -> None:
         self._owner = owner
-        self._making: Making | None = None
+        self._making: ArchiveInProgress | None = None
         self._is_over = False
 
     @property
@@ -132,7 +132,7 @@ class ArchivePieces:
             raise Unavailable("the snapshot was broken off")
         try:
             piece = await asyncio.get_running_loop().run_in_executor(making.executor, next, making.iterator, None)
-        except StoreDamaged as error:
+        except StoreCorrupt as error:
             raise Unavailable("the snapshot was broken off: the store it was made of has been replaced") from error
         if piece is None:
             seconds = round(time.monotonic() - making.began, 3)

@@ -6,7 +6,7 @@ from typing import Final
 
 from cryptography import x509
 
-from strongroom_node.config.cipher_suites import OF_TLS_13, OFFERED
+from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
 from strongroom_node.http.server.client_certificates import request_client_certificate
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.certificates import load_certificate_files, trust_file
@@ -68,10 +68,10 @@ def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
 
 
 def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
-    unknown = [suite for suite in suites if suite not in OFFERED and suite not in OF_TLS_13]
+    unknown = [suite for suite in suites if suite not in SUPPORTED_SUITES and suite not in TLS_13_SUITES]
     if unknown:
         raise TLSInvalid(f"unsupported cipher suite {unknown[0]}")
-    chosen = ":".join(OFFERED[suite] for suite in suites if suite in OFFERED)
+    chosen = ":".join(SUPPORTED_SUITES[suite] for suite in suites if suite in SUPPORTED_SUITES)
     if chosen:
         context.set_ciphers(chosen)
 

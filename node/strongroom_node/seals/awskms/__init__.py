@@ -13,21 +13,21 @@ from typing import Any, Final
 from strongroom_node.seals.awskms.settings import is_same_key, read_settings
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 
 KIND: Final = "awskms"
 SDK: Final = "aiobotocore"
 
 
-def make(settings: Mapping[str, Any]) -> KMSSeal:
+def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     """Create the seal from its stanza, without calling AWS. Raises SealConfigInvalid, also if the SDK is missing."""
-    stanza = Stanza(KIND, settings)
+    stanza = SealStanza(KIND, settings)
     checked = read_settings(stanza)
     if find_spec(SDK) is None:
         raise stanza.invalid(f"the AWS SDK is missing: install it with pip install 'strongroom[{KIND}]'")
-    from strongroom_node.seals.awskms.keys import AWSKeys  # noqa: PLC0415 -- loads the SDK
+    from strongroom_node.seals.awskms.keys import AWSKeyService  # noqa: PLC0415 -- loads the SDK
 
-    return KMSSeal(KIND, AWSKeys(checked), is_same_key)
+    return KMSSeal(KIND, AWSKeyService(checked), is_same_key)
 
 
-SEAL: Final = SealType(KIND, "A key of AWS KMS opens the barrier.", make)
+SEAL: Final = SealType(KIND, "A key of AWS KMS opens the barrier.", create_seal)

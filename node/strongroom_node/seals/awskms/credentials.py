@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from aiobotocore.session import AioSession
 
-from strongroom_node.seals.awskms.settings import AWSSettings
+from strongroom_node.seals.awskms.settings import AWSKMSSettings
 from strongroom_storage.seal.errors import SealRefused
 
 _AGAIN_SECONDS: Final = 300.0
@@ -19,21 +19,21 @@ _TOKEN_BYTES_MAX: Final = 64 << 10
 
 
 @dataclass(frozen=True, slots=True)
-class _Taken:
+class _AssumedRole:
     """An assumed role's credentials as client arguments, and their expiry in Unix seconds."""
 
     arguments: dict[str, str] = field(repr=False)
     ends: float
 
 
-class Credentials:
+class KMSCredentialProvider:
     """Provides the credential arguments of an AWS client. The `repr` omits them."""
 
-    def __init__(self, session: AioSession, settings: AWSSettings, now: Callable[[], float] = time.time) -> None:
+    def __init__(self, session: AioSession, settings: AWSKMSSettings, now: Callable[[], float] = time.time) -> None:
         self._session = session
         self._settings = settings
         self._now = now
-        self._taken: _Taken | None = None
+        self._taken: _AssumedRole | None = None
 
     async def arguments(self, connection: dict[str, Any]) -> dict[str, str]:
         """Return the credential arguments for `create_client`; empty to use the SDK's default credential chain.
@@ -54,7 +54,7 @@ class Credentials:
         own = {"aws_access_key_id": settings.access_key, "aws_secret_access_key": settings.secret_key}
         return own | ({"aws_session_token": settings.session_token} if settings.session_token else {})
 
-    async def _assume_role(self, connection: dict[str, Any]) -> _Taken:
+    async def _assume_role(self, connection: dict[str, Any]) -> _AssumedRole:
         settings = self._settings
         role = {"RoleArn": settings.role_arn, "RoleSessionName": settings.role_session_name}
         if settings.web_identity_token_file:
@@ -74,7 +74,7 @@ class Credentials:
             "aws_secret_access_key": given["SecretAccessKey"],
             "aws_session_token": given["SessionToken"],
         }
-        return _Taken(arguments, given["Expiration"].timestamp())
+        return _AssumedRole(arguments, given["Expiration"].timestamp())
 
     def __repr__(self) -> str:
         """Omit the credentials."""

@@ -49,7 +49,7 @@ _UNANSWERED: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], ty
 _CODE_CHARACTERS_MAX: Final = 64
 
 
-def failure(operation: str, error: Exception) -> SealError:
+def classify_error(operation: str, error: Exception) -> SealError:
     """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
         return _classify_error_response(error)

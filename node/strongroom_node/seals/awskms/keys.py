@@ -8,35 +8,35 @@ from aiobotocore.session import AioSession
 from aiobotocore.utils import AioIMDSRegionProvider
 from botocore.exceptions import BotoCoreError, ClientError
 
-from strongroom_node.seals.awskms.credentials import Credentials
-from strongroom_node.seals.awskms.failures import failure
-from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSSettings, account_of, in_region
+from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
+from strongroom_node.seals.awskms.failures import classify_error
+from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSKMSSettings, parse_arn_account, replace_arn_region
 from strongroom_storage.seal.errors import SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 
 V = TypeVar("V")
 
-CALL_SECONDS_MAX: Final = 20.0
+CALL_TIMEOUT_SECONDS: Final = 20.0
 """Timeout for an entire call: possibly the metadata service and assuming a role, then two attempts."""
 
 _ATTEMPT: Final = {"connect_timeout": 5, "read_timeout": 10, "retries": {"mode": "standard", "total_max_attempts": 2}}
 
-CONTEXT: Final = {"application": "strongroom", "purpose": "seal"}
+ENCRYPTION_CONTEXT: Final = {"application": "strongroom", "purpose": "seal"}
 """The encryption context, which KMS authenticates. An IAM policy can require it, and CloudTrail logs it."""
 
 
-class AWSKeys:
+class AWSKeyService:
     """An AWS KMS key service.
 
     It needs `kms:Encrypt` and `kms:Decrypt` on the key, and `kms:DescribeKey` unless the key is specified by ARN.
     """
 
-    def __init__(self, settings: AWSSettings) -> None:
+    def __init__(self, settings: AWSKMSSettings) -> None:
         self._settings = settings
         self._session = AioSession(profile=settings.profile or None)
         if settings.credentials_file:
             self._session.set_config_variable("credentials_file", settings.credentials_file)
-        self._credentials = Credentials(self._session, settings)
+        self._credentials = KMSCredentialProvider(self._session, settings)
         self._account = settings.account
         self._known_region = ""
 
@@ -47,7 +47,7 @@ class AWSKeys:
         key therefore makes earlier blobs not current.
         """
         answer = await self._call_kms(
-            "Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=CONTEXT
+            "Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=ENCRYPTION_CONTEXT
         )
         return WrappedKey(_require_field(answer, "KeyId", str), _require_field(answer, "CiphertextBlob", bytes))
 
@@ -58,10 +58,10 @@ class AWSKeys:
         attacker with write access to the disk could make the node use the attacker's key. The key may differ from the
         configured one, for example after an alias has changed, but it must belong to the same account.
         """
-        if not account_of(wrapped.key_id) or account_of(wrapped.key_id) != await self._resolve_account():
+        if not parse_arn_account(wrapped.key_id) or parse_arn_account(wrapped.key_id) != await self._resolve_account():
             raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
         answer = await self._call_kms(
-            "Decrypt", KeyId=wrapped.key_id, CiphertextBlob=wrapped.ciphertext, EncryptionContext=CONTEXT
+            "Decrypt", KeyId=wrapped.key_id, CiphertextBlob=wrapped.ciphertext, EncryptionContext=ENCRYPTION_CONTEXT
         )
         return _require_field(answer, "Plaintext", bytes)
 
@@ -71,23 +71,25 @@ class AWSKeys:
     async def _resolve_account(self) -> str:
         if not self._account:
             answer = await self._call_kms("DescribeKey", KeyId=self._settings.key_id)
-            self._account = account_of(str(answer.get("KeyMetadata", {}).get("Arn", "")))
+            self._account = parse_arn_account(str(answer.get("KeyMetadata", {}).get("Arn", "")))
         return self._account
 
     async def _call_kms(self, operation: str, *, KeyId: str, **parameters: Any) -> dict[str, Any]:  # noqa: N803 -- AWS' name
         """Call KMS with a new client. Calls are rare, so no client needs to be kept alive or closed later."""
         try:
-            async with asyncio.timeout(CALL_SECONDS_MAX):
+            async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._region()
                 connection = {"region_name": region, "config": AioConfig(**_ATTEMPT)}
                 signing = await self._credentials.arguments(connection)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
                 async with self._session.create_client("kms", **connection, **signing, **endpoint) as client:
                     call = {"Encrypt": client.encrypt, "Decrypt": client.decrypt, "DescribeKey": client.describe_key}
-                    answer: dict[str, Any] = await call[operation](KeyId=in_region(KeyId, region), **parameters)
+                    answer: dict[str, Any] = await call[operation](
+                        KeyId=replace_arn_region(KeyId, region), **parameters
+                    )
                     return answer
         except (BotoCoreError, ClientError, TimeoutError, ValueError) as error:
-            raise failure(operation, error) from None  # the AWS message may disclose too much
+            raise classify_error(operation, error) from None  # the AWS message may disclose too much
 
     async def _region(self) -> str:
         """Return the region from the stanza, the AWS files or the instance metadata, or else Vault's default."""

@@ -4,14 +4,14 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
 
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 
 REGION_DEFAULT: Final = "us-east-1"
 ROLE_SESSION_NAME_DEFAULT: Final = "strongroom-seal"
 
 
 @dataclass(frozen=True, slots=True)
-class AWSSettings:
+class AWSKMSSettings:
     """The KMS key and the credentials. For empty fields the SDK uses its environment, profiles and metadata."""
 
     key_id: str
@@ -29,12 +29,12 @@ class AWSSettings:
     @property
     def account(self) -> str:
         """Return the key's AWS account if the key ID is an ARN, otherwise an empty string."""
-        return account_of(self.key_id)
+        return parse_arn_account(self.key_id)
 
 
-def read_settings(stanza: Stanza) -> AWSSettings:
+def read_settings(stanza: SealStanza) -> AWSKMSSettings:
     """Parse the stanza. Raises SealConfigInvalid for invalid settings."""
-    settings = AWSSettings(
+    settings = AWSKMSSettings(
         key_id=stanza.required("kms_key_id"),
         region=stanza.text("region"),
         endpoint=stanza.text("endpoint"),
@@ -58,13 +58,13 @@ def read_settings(stanza: Stanza) -> AWSSettings:
     return settings
 
 
-def account_of(key: str) -> str:
+def parse_arn_account(key: str) -> str:
     """Return the account of an ARN such as `arn:aws:kms:eu-west-1:111122223333:key/...`; "" for a key ID or alias."""
     parts = key.split(":")
     return parts[4] if len(parts) > 5 and parts[0] == "arn" else ""
 
 
-def in_region(key: str, region: str) -> str:
+def replace_arn_region(key: str, region: str) -> str:
     """Return a key's ARN in a region. Each replica of a multi-Region key has its own ARN."""
     parts = key.split(":")
     if len(parts) == 6 and parts[5].startswith("key/mrk-"):
@@ -74,10 +74,10 @@ def in_region(key: str, region: str) -> str:
 
 def is_same_key(one: str, other: str) -> bool:
     """Return whether two ARNs identify the same key or replicas of it."""
-    return in_region(one, "") == in_region(other, "")
+    return replace_arn_region(one, "") == replace_arn_region(other, "")
 
 
-def _check_endpoint(stanza: Stanza, endpoint: str) -> None:
+def _check_endpoint(stanza: SealStanza, endpoint: str) -> None:
     try:
         parts = urlsplit(endpoint)
     except ValueError:

@@ -5,16 +5,16 @@ from typing import Any, Final
 
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
-from strongroom_node.seals.stanza import Stanza
-from strongroom_node.seals.transit.keys import TransitKeys
+from strongroom_node.seals.stanza import SealStanza
+from strongroom_node.seals.transit.keys import TransitKeyService
 from strongroom_node.seals.transit.settings import read_settings
 
 KIND: Final = "transit"
 
 
-def make(settings: Mapping[str, Any]) -> KMSSeal:
+def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     """Create the seal from its stanza, without contacting the server. Raises SealConfigInvalid."""
-    return KMSSeal(KIND, TransitKeys(read_settings(Stanza(KIND, settings))))
+    return KMSSeal(KIND, TransitKeyService(read_settings(SealStanza(KIND, settings))))
 
 
-SEAL: Final = SealType(KIND, "The transit engine of another server opens the barrier.", make)
+SEAL: Final = SealType(KIND, "The transit engine of another server opens the barrier.", create_seal)

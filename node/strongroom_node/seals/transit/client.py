@@ -9,10 +9,10 @@ from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
-CALL_SECONDS_MAX: Final = 10.0
+CALL_TIMEOUT_SECONDS: Final = 10.0
 """A healthy server responds in milliseconds. The ceremony lock may be held during the call."""
 
-ANSWER_BYTES_MAX: Final = 64 << 10
+RESPONSE_BYTES_MAX: Final = 64 << 10
 """About a hundred times the size of a real response."""
 
 _WORDS_CHARACTERS_MAX: Final = 200
@@ -20,7 +20,7 @@ _REDIRECTS: Final = frozenset({301, 302, 307, 308})
 _BUSY: Final = frozenset({412, 429, 472, 473})
 
 
-class TransitAnswer(msgspec.Struct):
+class TransitResponse(msgspec.Struct):
     """The response fields that the seal uses."""
 
     data: dict[str, Any] | None = None
@@ -32,7 +32,7 @@ class TransitAnswer(msgspec.Struct):
         return "<TransitAnswer>"
 
 
-class CallRefused(SealError):
+class TransitRequestRejected(SealError):
     """The server rejected the request with status 400. The meaning depends on the operation."""
 
 
@@ -42,15 +42,15 @@ class TransitClient:
     def __init__(self, settings: TransitSettings) -> None:
         self._settings = settings
 
-    async def post(self, path: str, body: dict[str, Any]) -> TransitAnswer:
-        """Send a POST to a path below `/v1/`. Raises SealUnavailable, SealRefused or CallRefused.
+    async def post(self, path: str, body: dict[str, Any]) -> TransitResponse:
+        """Send a POST to a path below `/v1/`. Raises SealUnavailable, SealRefused or TransitRequestRejected.
 
         Errors contain neither the address nor the token. Their cause is suppressed, because it might.
         """
         settings = self._settings
         url = f"{settings.address}/v1/{path}"
         try:
-            async with asyncio.timeout(CALL_SECONDS_MAX):
+            async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 answer = await self._post(url, body)
                 if answer.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
                     target = answer.headers.get("location", "")
@@ -58,7 +58,7 @@ class TransitClient:
                         raise SealUnavailable("a redirect of the server leads elsewhere")
                     answer = await self._post(target, body)
         except TimeoutError:
-            raise SealUnavailable(f"no answer in {CALL_SECONDS_MAX:.0f} seconds") from None
+            raise SealUnavailable(f"no answer in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
         except WebFailed as error:
             raise SealUnavailable(str(error)) from None
         return self._read(answer.status, answer.body)
@@ -72,8 +72,8 @@ class TransitClient:
             body=msgspec.json.encode(body),
             tls=settings.tls,
             server_name=settings.tls_server_name,
-            seconds=CALL_SECONDS_MAX,
-            bytes_max=ANSWER_BYTES_MAX,
+            seconds=CALL_TIMEOUT_SECONDS,
+            bytes_max=RESPONSE_BYTES_MAX,
         )
 
     def _build_headers(self) -> dict[str, str]:
@@ -85,10 +85,10 @@ class TransitClient:
             headers["X-Vault-Namespace"] = settings.namespace
         return headers
 
-    def _read(self, status: int, body: bytes) -> TransitAnswer:
+    def _read(self, status: int, body: bytes) -> TransitResponse:
         """Decode a 200 response, or raise the error for any other status."""
         try:
-            answer = msgspec.json.decode(body, type=TransitAnswer)
+            answer = msgspec.json.decode(body, type=TransitResponse)
         except (msgspec.DecodeError, RecursionError):
             answer = None
         if status == 200:
@@ -99,7 +99,7 @@ class TransitClient:
         told = f"the server answers {status}{words}"
         match status:
             case 400:
-                raise CallRefused(told)
+                raise TransitRequestRejected(told)
             case 403:
                 raise SealRefused("permission denied: the token has expired, or its policies do not allow it")
             case 404:

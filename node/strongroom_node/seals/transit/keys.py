@@ -4,8 +4,8 @@ import base64
 import re
 from typing import Any, Final
 
-from strongroom_node.seals.transit.client import CallRefused, TransitClient
-from strongroom_node.seals.transit.renewal import Renewal
+from strongroom_node.seals.transit.client import TransitClient, TransitRequestRejected
+from strongroom_node.seals.transit.renewal import TransitTokenRenewer
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
@@ -14,7 +14,7 @@ _CIPHERTEXT: Final = re.compile(r"vault:(v[0-9]{1,9}):[A-Za-z0-9+/=]{1,4096}\Z")
 _NOT_TRANSIT: Final = "the answer is not a transit engine's"
 
 
-class TransitKeys:
+class TransitKeyService:
     """A transit key service. It needs only `update` on `<mount>/encrypt/<key>` and `<mount>/decrypt/<key>`."""
 
     def __init__(self, settings: TransitSettings) -> None:
@@ -26,7 +26,7 @@ class TransitKeys:
         plaintext = base64.b64encode(data_key).decode()
         try:
             answer = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
-        except CallRefused as error:
+        except TransitRequestRejected as error:
             raise SealRefused(str(error)) from None
         ciphertext = _require_string(answer.data, "ciphertext")
         found = _CIPHERTEXT.match(ciphertext)
@@ -46,7 +46,7 @@ class TransitKeys:
             raise UnwrapFailed("the wrapped key is not of a transit engine")
         try:
             answer = await self._client.post(self._settings.path("decrypt"), {"ciphertext": ciphertext})
-        except CallRefused as error:
+        except TransitRequestRejected as error:
             raise UnwrapFailed(str(error)) from None
         try:
             return base64.b64decode(_require_string(answer.data, "plaintext"), validate=True)
@@ -56,7 +56,7 @@ class TransitKeys:
     async def run(self) -> None:
         """Keep renewing the token, unless there is none or `disable_renewal` is set."""
         if self._settings.is_renewed and self._settings.token:
-            await Renewal(self._client).run()
+            await TransitTokenRenewer(self._client).run()
 
     def __repr__(self) -> str:
         """Show the key's path and the server's address."""

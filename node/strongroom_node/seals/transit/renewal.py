@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 import structlog
 
-from strongroom_node.seals.transit.client import CallRefused, TransitAnswer
+from strongroom_node.seals.transit.client import TransitRequestRejected, TransitResponse
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 RETRY_SECONDS: Final = 10.0
@@ -19,25 +19,25 @@ _RENEW_AT: Final = 2 / 3
 log = structlog.get_logger("seals")
 
 
-class Asks(Protocol):
+class RenewalClient(Protocol):
     """The part of a client that renewal needs."""
 
-    async def post(self, path: str, body: dict[str, object]) -> TransitAnswer:
-        """Send a POST and return the response. Raises SealUnavailable, SealRefused or CallRefused."""
+    async def post(self, path: str, body: dict[str, object]) -> TransitResponse:
+        """Send a POST and return the response. Raises SealUnavailable, SealRefused or TransitRequestRejected."""
         ...
 
 
-def pause_seconds(lease_seconds: float, *, is_renewable: bool) -> float | None:
+def compute_renewal_delay(lease_seconds: float, *, is_renewable: bool) -> float | None:
     """Return the delay until the next renewal, or None if the token never expires or is not renewable."""
     if not is_renewable or lease_seconds <= 0:
         return None
     return max(lease_seconds * _RENEW_AT, _SECONDS_MIN)
 
 
-class Renewal:
+class TransitTokenRenewer:
     """Renews the token after two thirds of its TTL, for as long as the server allows."""
 
-    def __init__(self, client: Asks, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
+    def __init__(self, client: RenewalClient, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         self._client = client
         self._pause = pause
 
@@ -53,14 +53,14 @@ class Renewal:
                 is_late = True
                 await self._pause(RETRY_SECONDS)
                 continue
-            except (SealRefused, CallRefused) as error:
+            except (SealRefused, TransitRequestRejected) as error:
                 if was_renewed:
                     log.error("token of the seal cannot be renewed any more", reason=str(error))  # noqa: TRY400 -- no trace
                 else:
                     log.warning("token of the seal is not renewed", reason=str(error))
                 return
             lease, is_renewable = _parse_lease(answer)
-            seconds = pause_seconds(lease, is_renewable=is_renewable)
+            seconds = compute_renewal_delay(lease, is_renewable=is_renewable)
             if seconds is None:
                 if lease > 0:
                     log.warning("token of the seal is not renewable and will expire", ttl_seconds=lease)
@@ -71,7 +71,7 @@ class Renewal:
             await self._pause(seconds)
 
 
-def _parse_lease(answer: TransitAnswer) -> tuple[float, bool]:
+def _parse_lease(answer: TransitResponse) -> tuple[float, bool]:
     """Return the token's TTL in seconds, and whether it is renewable."""
     auth = answer.auth or {}
     seconds = auth.get("lease_duration")

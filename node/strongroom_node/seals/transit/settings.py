@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from strongroom_node.sdk.certificates import load_certificate_files, trust_file
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 
 _TLS_FILES: Final = ("tls_ca_cert", "tls_client_cert", "tls_client_key")
 
@@ -31,7 +31,7 @@ class TransitSettings:
         return f"{quote(self.mount_path)}/{operation}/{quote(self.key_name, safe='')}"
 
 
-def read_settings(stanza: Stanza) -> TransitSettings:
+def read_settings(stanza: SealStanza) -> TransitSettings:
     """Parse the stanza and load its TLS files, which are never reloaded. Raises SealConfigInvalid."""
     address = _parse_address(stanza)
     mount_path = stanza.required("mount_path").strip("/")
@@ -54,7 +54,7 @@ def read_settings(stanza: Stanza) -> TransitSettings:
     )
 
 
-def _parse_address(stanza: Stanza) -> str:
+def _parse_address(stanza: SealStanza) -> str:
     address = stanza.required("address").rstrip("/")
     try:
         parts = urlsplit(address)
@@ -68,7 +68,7 @@ def _parse_address(stanza: Stanza) -> str:
     return f"{parts.scheme}://{parts.netloc}{parts.path}"
 
 
-def _build_tls_context(stanza: Stanza) -> ssl.SSLContext:
+def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
     """Build a context for TLS 1.2 or later. A configured CA replaces the system's CAs."""
     ca_file, certificate, key = (stanza.text(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):

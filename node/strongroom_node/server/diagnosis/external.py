@@ -7,27 +7,27 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.address import Address, read_address
-from strongroom_cluster.postgresql.session import DatabaseAway, DatabaseRefused, require_session_mode
+from strongroom_cluster.postgresql.address import DatabaseAddress, parse_connection_url
+from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseUnreachable, require_session_mode
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
-from strongroom_node.server.membership import join_targets
-from strongroom_node.server.seals import make_seals
+from strongroom_node.server.membership import build_join_targets
+from strongroom_node.server.seals import create_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import SealHealth
 
-CONNECT_SECONDS: Final = 3.0
-SEAL_SECONDS: Final = 30.0
+CONNECT_TIMEOUT_SECONDS: Final = 3.0
+SEAL_TIMEOUT_SECONDS: Final = 30.0
 
 
-def look_at_members(config: ServerConfig) -> Iterator[Finding]:
+def check_members(config: ServerConfig) -> Iterator[Finding]:
     """Check that the `retry_join` nodes accept connections."""
     raft = config.storage.raft if config.storage is not None else None
     try:
-        targets = join_targets(raft)
+        targets = build_join_targets(raft)
     except ConfigInvalid as error:
         yield failure("member", str(error), "Correct the file that is named.")
         return
@@ -37,20 +37,20 @@ def look_at_members(config: ServerConfig) -> Iterator[Finding]:
             continue
         parts = urlsplit(address)
         try:
-            socket.create_connection((parts.hostname, parts.port or API_PORT), CONNECT_SECONDS).close()
+            socket.create_connection((parts.hostname, parts.port or API_PORT), CONNECT_TIMEOUT_SECONDS).close()
         except OSError as error:
             reason = error.strerror or "no answer"
             repair = "Start that node, or correct retry_join. Else ask for the name and the firewall between the two."
             yield warning("member", f"{address} cannot be reached: {reason}", repair)
 
 
-def look_at_database(config: ServerConfig) -> Iterator[Finding]:
+def check_database(config: ServerConfig) -> Iterator[Finding]:
     """Check that a server of `storage "postgresql"` accepts this node's connections and writes."""
     storage = config.storage
     if storage is None or storage.type != "postgresql":
         return
     try:
-        address = read_address(storage.settings["connection_url"])
+        address = parse_connection_url(storage.settings["connection_url"])
         reason = asyncio.run(_probe_database_servers(address))
     except ClusterError as error:
         reason = str(error)
@@ -59,30 +59,30 @@ def look_at_database(config: ServerConfig) -> Iterator[Finding]:
         yield failure("database", reason, repair)
 
 
-async def _probe_database_servers(address: Address) -> str:
+async def _probe_database_servers(address: DatabaseAddress) -> str:
     """Return the reasons why no database server is usable, or an empty string if one is."""
     reasons = []
     for server in address.servers:
         try:
             await require_session_mode(address, server, "diagnose")
-        except (DatabaseAway, DatabaseRefused) as error:
+        except (DatabaseUnreachable, DatabaseRejected) as error:
             reasons.append(str(error))
         else:
             return ""
     return "; ".join(reasons)
 
 
-def look_at_seal(config: ServerConfig) -> Iterator[Finding]:
+def check_seal(config: ServerConfig) -> Iterator[Finding]:
     """Check that the seal can encrypt and decrypt a key."""
     repair = "Look at the seal's stanza, at its key service, and at the way there. Until then the node stays sealed."
     try:
-        seal, _ = make_seals(config.seals, Metrics())
+        seal, _ = create_seals(config.seals, Metrics())
     except SealConfigInvalid as error:
         yield failure("seal", str(error), "Correct its stanza.")
         return
 
     async def health() -> SealHealth:
-        async with asyncio.timeout(SEAL_SECONDS):
+        async with asyncio.timeout(SEAL_TIMEOUT_SECONDS):
             return await seal.health()
 
     try:

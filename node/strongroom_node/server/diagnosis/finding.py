@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class Status(StrEnum):
+class FindingStatus(StrEnum):
     """The severity of a finding. A server starts despite warnings, but not despite failures."""
 
     SUCCESS = "success"
@@ -17,16 +17,16 @@ class Finding:
     """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any."""
 
     about: str
-    status: Status
+    status: FindingStatus
     text: str
     repair: str = ""
 
 
 def warning(about: str, text: str, repair: str = "") -> Finding:
     """Create a finding for a problem that does not prevent startup but may matter later."""
-    return Finding(about, Status.WARNING, text, repair)
+    return Finding(about, FindingStatus.WARNING, text, repair)
 
 
 def failure(about: str, text: str, repair: str) -> Finding:
     """Create a finding for a problem that prevents the server from starting or from being usable."""
-    return Finding(about, Status.FAILURE, text, repair)
+    return Finding(about, FindingStatus.FAILURE, text, repair)

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.raft.disk.space import RESERVE_BYTES, fitting_reserve
+from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserve
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.membership import require_own_data
-from strongroom_node.server.plan import storage_folder
+from strongroom_node.server.plan import get_storage_directory
 from strongroom_storage.memory_file import check_memory_files
 
 FILES_MIN: Final = 4096
@@ -29,7 +29,7 @@ _OWN: Final = "If the server was started by somebody else once, such as root: ch
 _MOUNTS: Final = Path("/proc/self/mountinfo")
 
 
-def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
+def check_limits(config: ServerConfig) -> Iterator[Finding]:
     """Check this process's resource limits, which a server started in the same way would share."""
     try:
         check_memory_files()
@@ -39,7 +39,7 @@ def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
     if not config.disable_mlock:
         try:
             hardening.require_lockable()
-        except hardening.MemoryLockRefused as error:
+        except hardening.MemoryLockFailed as error:
             text = f"memory cannot be locked, so keys may be written to swap: {error}"
             yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
     files = hardening.raise_file_limit() + hardening.FILES_RESERVED
@@ -48,13 +48,13 @@ def look_at_limits(config: ServerConfig) -> Iterator[Finding]:
         yield warning("machine", text, "LimitNOFILE=65536 in the unit, or `ulimit -n 65536` before the start.")
 
 
-def look_at_storage(config: ServerConfig) -> Iterator[Finding]:
+def check_storage(config: ServerConfig) -> Iterator[Finding]:
     """Check the data directory, or the directory in which it would be created."""
-    folder = storage_folder(config)
+    folder = get_storage_directory(config)
     if folder is None:
         return
-    there = nearest(folder)
-    if fault := fault_of_folder(folder) or fault_of_owners(folder):
+    there = find_existing_ancestor(folder)
+    if fault := check_directory(folder) or check_ownership(folder):
         yield fault
         return
     if folder.is_dir() and (owner := folder.stat().st_uid) != os.geteuid():
@@ -67,10 +67,10 @@ def look_at_storage(config: ServerConfig) -> Iterator[Finding]:
         except ConfigInvalid as error:
             yield failure("storage", str(error), "See whether this is the configuration of another machine.")
     disk = shutil.disk_usage(there)
-    if disk.free < fitting_reserve(disk.total) + RESERVE_BYTES:
+    if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
         text = f"only {disk.free >> 20} MiB are free at {there}, so that writes are refused soon"
         yield failure("storage", text, "Make room, or give it a larger disk.")
-    kind = file_system_of(there.resolve(), _MOUNTS.read_text(errors="replace"))
+    kind = find_file_system_type(there.resolve(), _MOUNTS.read_text(errors="replace"))
     if kind in _REMOTE:
         text = f"{there} is on another machine's disk ({kind}), where the store can be damaged"
         yield failure("storage", text, "Use a disk of this machine. The cluster keeps the copies.")
@@ -79,7 +79,7 @@ def look_at_storage(config: ServerConfig) -> Iterator[Finding]:
         yield warning("storage", text, "Use a disk.")
 
 
-def look_at_folders(config: ServerConfig) -> Iterator[Finding]:
+def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
     """Check the directories of the server log and the audit devices."""
     folders = [Path(folder) for folder in config.audit_file_dirs]
     if config.log_file:
@@ -92,9 +92,9 @@ def look_at_folders(config: ServerConfig) -> Iterator[Finding]:
             yield failure("log", text, f"install -d -m 0750 -o USER_OF_THE_SERVER {folder}")
 
 
-def fault_of_folder(folder: Path) -> Finding | None:
+def check_directory(folder: Path) -> Finding | None:
     """Return a failure if a directory can be neither used nor created, otherwise None."""
-    there = nearest(folder)
+    there = find_existing_ancestor(folder)
     if not there.is_dir():
         return failure("storage", f"{there} is a file, not a folder", "Name another path, or move the file away.")
     if not os.access(there, os.W_OK | os.X_OK):
@@ -104,7 +104,7 @@ def fault_of_folder(folder: Path) -> Finding | None:
     return None
 
 
-def fault_of_owners(
+def check_ownership(
     folder: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
 ) -> Finding | None:
     """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""
@@ -115,7 +115,7 @@ def fault_of_owners(
     return None
 
 
-def nearest(path: Path) -> Path:
+def find_existing_ancestor(path: Path) -> Path:
     """Return the path if it exists, otherwise its nearest existing ancestor."""
     path = path.absolute()
     while not path.exists() and path != path.parent:
@@ -123,7 +123,7 @@ def nearest(path: Path) -> Path:
     return path
 
 
-def file_system_of(path: Path, mounts: str) -> str:
+def find_file_system_type(path: Path, mounts: str) -> str:
     """Return a path's file system type from the contents of `/proc/self/mountinfo`, or an empty string if unknown.
 
     See proc(5): the fifth field is the mount point, and the type follows the dash.

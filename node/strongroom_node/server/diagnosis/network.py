@@ -15,19 +15,19 @@ from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.http.server.sockets import bind_tcp
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
-from strongroom_node.server.certificates import kept_certificate
+from strongroom_node.server.certificates import load_stored_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
-from strongroom_node.server.listeners import settings_of
-from strongroom_node.server.membership import dialled
+from strongroom_node.server.listeners import build_listener_settings
+from strongroom_node.server.membership import extract_dial_address
 from strongroom_node.server.plan import WILDCARDS
 
-DAYS_MIN: Final = 30
+VALIDITY_DAYS_MIN: Final = 30
 """A certificate that expires within this many days should be renewed, as most CAs also recommend."""
 
 _ALONE: Final = frozenset({"file", "inmem"})
 
 
-def look_at_listeners(config: ServerConfig) -> Iterator[Finding]:
+def check_listeners(config: ServerConfig) -> Iterator[Finding]:
     """Check that each TCP listener can bind its addresses and has a usable certificate."""
     is_alone = config.storage is None or config.storage.type in _ALONE
     for listener in config.listeners:
@@ -35,7 +35,9 @@ def look_at_listeners(config: ServerConfig) -> Iterator[Finding]:
             continue
         for address in (listener.address, *(() if is_alone else (listener.cluster_address,))):
             yield from _check_bind(address)
-        is_absent = listener.tls_pki_path and kept_certificate(Path(listener.tls_cert_file)) is None  # created later
+        is_absent = (
+            listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
+        )  # created later
         if not listener.tls_disable and not is_absent:
             yield from _check_certificate(listener, _parse_host(config.api_addr))
 
@@ -56,7 +58,7 @@ def _check_bind(address: str) -> Iterator[Finding]:
 
 def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding]:
     about = f"listener {listener.address}"
-    settings = settings_of(listener, 0.0).tls
+    settings = build_listener_settings(listener, 0.0).tls
     try:
         if settings is not None:
             create_tls_context(settings)
@@ -73,14 +75,14 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     elif certificate.not_valid_before_utc > now:
         text = f"its certificate begins on {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
         yield failure(about, text, "Look at the clock of this machine: timedatectl")
-    elif ends <= now + dt.timedelta(days=DAYS_MIN) and not listener.tls_pki_path:
+    elif ends <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
         yield warning(about, f"its certificate ends on {ends:%Y-%m-%d}", renew)
-    if public_host and not is_named(certificate, public_host):
+    if public_host and not is_valid_for_host(certificate, public_host):
         text = f"its certificate does not name {public_host}, where api_addr sends clients"
         yield warning(about, text, "Have a certificate made with that name, or change api_addr.")
 
 
-def is_named(certificate: x509.Certificate, host: str) -> bool:
+def is_valid_for_host(certificate: x509.Certificate, host: str) -> bool:
     """Return whether a certificate is valid for a host. A `*` matches only the first label (RFC 6125, section 6.4)."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -103,7 +105,7 @@ def _parse_host(address: str) -> str:
     return "" if port == 0 else parts.hostname or ""
 
 
-def look_at_addresses(config: ServerConfig) -> Iterator[Finding]:
+def check_addresses(config: ServerConfig) -> Iterator[Finding]:
     """Check `api_addr` and `cluster_addr`, which are advertised to other nodes and redirected clients."""
     is_alone = config.storage is None or config.storage.type in _ALONE
     has_tls = any(listener.type == "tcp" and not listener.tls_disable for listener in config.listeners)
@@ -130,14 +132,14 @@ def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
     if first is None or not _parse_host(config.cluster_addr):
         return
     host, port = split_address(first.cluster_address)
-    named = int(dialled(config.cluster_addr).rpartition(":")[2])
+    named = int(extract_dial_address(config.cluster_addr).rpartition(":")[2])
     api_ports = {listener.port for listener in config.listeners if listener.type == "tcp"}
     if port == first.port and host == first.host:
         text = f"the listener's cluster_address is its API address, {first.address}"
         yield failure("address", text, f"Remove cluster_address, or give it another port, such as {port + 1}.")
     elif named != port and named in api_ports:
         text = f"cluster_addr names port {named}, which is the API port; the cluster port is {port}"
-        address = dialled(config.cluster_addr).rpartition(":")[0]
+        address = extract_dial_address(config.cluster_addr).rpartition(":")[0]
         yield warning("address", text, f'Set cluster_addr = "https://{address}:{port}".')
     elif named != port:
         text = f"cluster_addr sends other nodes to port {named}, and this node awaits them at {port}"

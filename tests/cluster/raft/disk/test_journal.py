@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.full_disk import FullDisk
 
-from strongroom_cluster.errors import JournalDamaged, JournalFull
+from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.ballot import FileBallot
 from strongroom_cluster.raft.disk.journal import LogDiverged, RaftJournal
@@ -153,10 +153,10 @@ def test_a_damaged_ballot_refuses_to_start(tmp_path: Path) -> None:
     good = path.read_bytes()
     for at in range(len(good)):
         path.write_bytes(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :])
-        with pytest.raises(JournalDamaged, match="vote twice"):
+        with pytest.raises(JournalCorrupt, match="vote twice"):
             opened(tmp_path)
         path.write_bytes(good[:at])
-        with pytest.raises(JournalDamaged):
+        with pytest.raises(JournalCorrupt):
             opened(tmp_path)
 
 

@@ -5,9 +5,17 @@ import pytest
 from sim.calm import calm
 from sim.world import SimNode, World
 
-from strongroom_cluster.errors import ProposalFull, ProposalRefused
+from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
 from strongroom_cluster.raft import messages
-from strongroom_cluster.raft.disk.space import Outlook, Part, Room, Space, fitting_reserve, look, shortage
+from strongroom_cluster.raft.disk.space import (
+    DiskConsumer,
+    DiskOutlook,
+    DiskSpace,
+    DiskStatus,
+    assess_outlook,
+    compute_reserve,
+    describe_shortage,
+)
 from strongroom_cluster.raft.membership import Members
 
 COMMAND = msgpack.packb(("r", 1))
@@ -50,54 +58,54 @@ def readable(world: World) -> list[str]:
 
 
 def test_what_is_full_is_tried_again_in_time() -> None:
-    space = Space()
+    space = DiskSpace()
     assert not space.is_full
-    assert space.note(Part.JOURNAL, 10.0, is_full=True)
-    assert not space.note(Part.JOURNAL, 10.5, is_full=True)
+    assert space.note(DiskConsumer.JOURNAL, 10.0, is_full=True)
+    assert not space.note(DiskConsumer.JOURNAL, 10.5, is_full=True)
     assert space.is_full
-    assert not space.may_try(Part.JOURNAL, 11.4)
-    assert space.may_try(Part.JOURNAL, 11.5)
-    assert space.may_try(Part.STORE, 11.4)
-    assert not space.note(Part.STORE, 12.0, is_full=False)
-    assert space.note(Part.JOURNAL, 12.0, is_full=False)
+    assert not space.may_try(DiskConsumer.JOURNAL, 11.4)
+    assert space.may_try(DiskConsumer.JOURNAL, 11.5)
+    assert space.may_try(DiskConsumer.STORE, 11.4)
+    assert not space.note(DiskConsumer.STORE, 12.0, is_full=False)
+    assert space.note(DiskConsumer.JOURNAL, 12.0, is_full=False)
     assert not space.is_full
 
 
-PLENTY, LOW, NONE = Room
+PLENTY, LOW, NONE = DiskStatus
 
 
 def test_the_reserve() -> None:
-    space = Space(reserve_bytes=100 << 20)
+    space = DiskSpace(reserve_bytes=100 << 20)
     assert space.room is PLENTY
     assert not space.note_free(100 << 20)
     assert space.note_free(99 << 20)
     assert space.room is LOW
     assert not space.is_full
     assert not space.note_free(110 << 20)  # as much as a segment comes and goes
-    space.note(Part.STORE, 1.0, is_full=True)
+    space.note(DiskConsumer.STORE, 1.0, is_full=True)
     assert space.room is NONE
-    space.note(Part.STORE, 1.0, is_full=False)
+    space.note(DiskConsumer.STORE, 1.0, is_full=False)
     assert space.room is LOW
     assert space.note_free(120 << 20)
     assert space.room is PLENTY
-    assert [Room.of(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
+    assert [DiskStatus.of(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
 
 
 def test_a_small_disk_has_a_small_reserve() -> None:
     """On 160 MB, the size of a small volume, writes begin again; a large disk keeps what it had."""
-    small = Space(fitting_reserve(160 << 20))
+    small = DiskSpace(compute_reserve(160 << 20))
     assert small.note_free(31 << 20)
     assert small.note_free(40 << 20)
     assert small.room is PLENTY
-    assert fitting_reserve(1 << 40) == 64 << 20
-    assert Space(fitting_reserve(1 << 40)).needed_bytes == 80 << 20
+    assert compute_reserve(1 << 40) == 64 << 20
+    assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
 
 
 def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
-    space = Space(fitting_reserve(160 << 20))
+    space = DiskSpace(compute_reserve(160 << 20))
     space.note_free(5 << 20)
-    assert shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
-    told = shortage("n0", Space(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
+    assert describe_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
+    told = describe_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
     assert told == "with 80 MiB free on n2 and n3 they go on"
 
 
@@ -122,9 +130,9 @@ def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
     ],
 )
 def test_the_outlook_of_a_leader(
-    voters: int, own: Room, others: list[Room], is_short: bool, can_do_without: bool
+    voters: int, own: DiskStatus, others: list[DiskStatus], is_short: bool, can_do_without: bool
 ) -> None:
-    assert look(voters, own, others) == Outlook(is_short, can_do_without)
+    assert assess_outlook(voters, own, others) == DiskOutlook(is_short, can_do_without)
 
 
 @pytest.mark.parametrize("part", ["journal", "store"])
@@ -135,9 +143,9 @@ def test_a_full_leader_acknowledges_nothing_and_hands_over(part: str) -> None:
     fates = write(first)
     world.run_for(0.03)
     assert not fates
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         write(first)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         first.core.change_members(first.core.configuration.members.with_learner("n9", "h:1"), lambda _index: None)
     world.run_for(1)
     second = leader(world)
@@ -164,7 +172,7 @@ def test_a_leader_whose_disk_is_nearly_full_finishes_what_is_on_its_way() -> Non
     fates = write(first)
     world.run_for(0.2)
     assert fates[0] is not None
-    with pytest.raises(ProposalFull, match="this node"):
+    with pytest.raises(ProposalDiskFull, match="this node"):
         write(first)
     world.run_for(15)
     assert leader(world) is first  # the others are no better
@@ -214,7 +222,7 @@ def test_nothing_follows_what_was_given_up_before_it_is_decided() -> None:
     only.core.give_up(index)
     only.full.clear()
     while only.core.raft.applied_index < index:
-        with pytest.raises(ProposalFull):
+        with pytest.raises(ProposalDiskFull):
             write(only)
         world.run_for(0.01)
     assert write(only) is not None
@@ -228,12 +236,12 @@ def test_when_too_many_followers_are_full_the_leader_says_so_and_stays() -> None
     fates = write(first)
     world.run_for(1)
     assert not fates
-    with pytest.raises(ProposalFull, match="too many nodes"):
+    with pytest.raises(ProposalDiskFull, match="too many nodes"):
         write(first)
     first.core.give_up(first.core.journal.last_index)
     assert leader(world) is first
     assert first.name in readable(world)
-    with pytest.raises(ProposalRefused, match="has space"):
+    with pytest.raises(ProposalRejected, match="has space"):
         first.core.transfer()
     others(world, first)[0].full.clear()
     world.run_for(2)
@@ -272,7 +280,7 @@ def test_a_full_follower_takes_no_leadership() -> None:
     fill(full)
     write(first)
     world.run_for(0.2)
-    with pytest.raises(ProposalRefused, match="has space"):
+    with pytest.raises(ProposalRejected, match="has space"):
         first.core.transfer(full.name)
     full.core.receive(first.name, messages.TimeoutNow(first.core.raft.term))
     world.run_for(0.3)
@@ -348,7 +356,7 @@ def test_a_term_that_cannot_be_saved_is_not_entered_but_leading_ends() -> None:
     term = first.core.raft.term
     fill(first, "ballot")
     second = others(world, first)[0]
-    first.core.receive(second.name, messages.Append(term + 3, 0, 1, 1, (), 1))
+    first.core.receive(second.name, messages.AppendEntries(term + 3, 0, 1, 1, (), 1))
     assert first.core.raft.term == first.disk.ballot[0] == term
     assert not first.core.raft.is_leader
     first.full.clear()
@@ -397,7 +405,7 @@ def test_a_cluster_does_not_begin_without_space() -> None:
     only.start()
     fill(only)
     members = Members({"n0": "n0:1"})
-    with pytest.raises(ProposalFull):
+    with pytest.raises(ProposalDiskFull):
         only.core.bootstrap(members)
     assert not only.core.configuration.members.voters
     only.full.clear()

@@ -14,9 +14,9 @@ from support.torn import cut
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.disk.ballot import FileBallot
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.disk.watermark import NAME, NOWHERE, End, FileMark, MemoryMark
+from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark, LogEnd, MemoryWatermark
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
-from strongroom_storage.errors import CommitUnknown, NotActive, StoreDamaged
+from strongroom_storage.errors import CommitUnknown, NotActive, StoreCorrupt
 
 COMMAND = msgpack.packb(("r", 1))
 
@@ -117,7 +117,7 @@ def test_what_was_acknowledged_and_never_committed_may_give_way_to_another_leade
     victim.disk.lose_end(4)
     world.nodes[first.name].crash(is_power_cut=False)
     world.nodes[first.name].disk.lose_end(4)
-    world.nodes[first.name].disk.mark.end = End(1, 1)  # as if it had never had them
+    world.nodes[first.name].disk.mark.end = LogEnd(1, 1)  # as if it had never had them
     world._cut.clear()
     world.nodes[first.name].start()
     elected(world)
@@ -139,7 +139,7 @@ def test_all_nodes_killed_at_once_miss_nothing() -> None:
 
 
 def opened(folder: Path) -> RaftJournal:
-    mark = FileMark(folder / "acknowledged")
+    mark = FileWatermark(folder / "acknowledged")
     return RaftJournal(FileJournal(folder / "journal"), FileBallot(folder / "ballot"), mark=mark)
 
 
@@ -150,20 +150,20 @@ def sync(journal: RaftJournal) -> None:
 
 def test_the_mark_follows_the_journal(tmp_path: Path) -> None:
     journal = opened(tmp_path)
-    assert journal.acknowledged.newest == NOWHERE
+    assert journal.acknowledged.newest == EMPTY_LOG_END
     for index in range(1, 11):
         journal.add(b"\x00x", index, 1)
-    assert FileMark(tmp_path / "acknowledged").load() == (NOWHERE, 0)
+    assert FileWatermark(tmp_path / "acknowledged").load() == (EMPTY_LOG_END, 0)
     sync(journal)
-    assert FileMark(tmp_path / "acknowledged").load()[0] == End(1, 10)
+    assert FileWatermark(tmp_path / "acknowledged").load()[0] == LogEnd(1, 10)
     journal.deleteEntriesFrom(6)  # never committed: a newer leader has others
     journal.add(b"\x00y", 6, 2)
     sync(journal)
-    assert FileMark(tmp_path / "acknowledged").load()[0] == End(2, 6)
+    assert FileWatermark(tmp_path / "acknowledged").load()[0] == LogEnd(2, 6)
     journal.setCurrentTerm(3, "n1")
     journal.restart_at(20, 3)
     journal.close()
-    assert FileMark(tmp_path / "acknowledged").load() == (End(3, 20), 3)
+    assert FileWatermark(tmp_path / "acknowledged").load() == (LogEnd(3, 20), 3)
 
 
 def test_a_truncation_that_is_interrupted_leaves_no_mark_without_its_entry(tmp_path: Path) -> None:
@@ -219,13 +219,13 @@ def test_a_vote_older_than_the_journal_is_not_given_twice(tmp_path: Path) -> Non
 @pytest.mark.parametrize("content", [b"", b"x", bytes(1024), b"\x00" * 5 + b"torn" + bytes(1015)])
 def test_a_mark_that_cannot_be_read_says_nothing(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "acknowledged").write_bytes(content)
-    mark = FileMark(tmp_path / "acknowledged")
-    assert mark.load() == MemoryMark().load() == (NOWHERE, 0)
+    mark = FileWatermark(tmp_path / "acknowledged")
+    assert mark.load() == MemoryWatermark().load() == (EMPTY_LOG_END, 0)
     mark.save_term(3)
-    mark.save_end(End(2, 9), is_synced=True)
+    mark.save_end(LogEnd(2, 9), is_synced=True)
     mark.close()
     mark.close()
-    assert FileMark(tmp_path / "acknowledged").load() == (End(2, 9), 3)
+    assert FileWatermark(tmp_path / "acknowledged").load() == (LogEnd(2, 9), 3)
 
 
 def remove_newest(folder: Path) -> None:
@@ -267,7 +267,7 @@ async def test_a_real_standby_gets_well_by_itself(cluster, until, loss: str, is_
     if is_store_lost:  # as after a restart of the machine
         (folder / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
         if loss in {"a file", "the folder"}:
-            with pytest.raises(StoreDamaged, match="there is no journal"):
+            with pytest.raises(StoreCorrupt, match="there is no journal"):
                 await cluster.start(name)
             return
     back = await cluster.start(name, bootstrap=False)
@@ -288,7 +288,7 @@ async def test_a_node_alone_does_not_start_without_what_it_acknowledged(tmp_path
     await store.close()
     (tmp_path / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
     cut(tmp_path / "journal", 37)
-    with pytest.raises(StoreDamaged, match=r"no other node has the rest.*peers\.json"):
+    with pytest.raises(StoreCorrupt, match=r"no other node has the rest.*peers\.json"):
         open_raft_store(tmp_path, settings)
     (tmp_path / "peers.json").write_text(json.dumps([{"id": "n0", "address": "127.0.0.1:1"}]))
     for _ in range(2):  # what an operator decided stays decided
@@ -303,7 +303,7 @@ async def test_a_store_of_a_version_without_marks_opens(cluster, until) -> None:
     leader = await filled(cluster, 10)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
     await cluster.kill(name)
-    (cluster.folder / name / NAME).unlink()
+    (cluster.folder / name / WATERMARK_FILE).unlink()
     back = await cluster.start(name, bootstrap=False)
     assert await back.log.read_index() >= leader.applied_index
-    assert FileMark(cluster.folder / name / NAME).load()[0] == back.log.core.journal.end
+    assert FileWatermark(cluster.folder / name / WATERMARK_FILE).load()[0] == back.log.core.journal.end

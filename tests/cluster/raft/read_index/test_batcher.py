@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from strongroom_cluster.raft.read_index.batcher import ReadQuestions
-from strongroom_cluster.raft.stats import Stats
+from strongroom_cluster.raft.read_index.batcher import ReadIndexBatcher
+from strongroom_cluster.raft.stats import RaftStats
 
 
 class FakeCore:
@@ -22,9 +22,9 @@ class FakeCore:
         self.asked += 1
 
 
-def made() -> tuple[ReadQuestions, FakeCore, Stats]:
-    core, stats = FakeCore(), Stats()
-    return ReadQuestions(SimpleNamespace(stats=stats), core), core, stats
+def made() -> tuple[ReadIndexBatcher, FakeCore, RaftStats]:
+    core, stats = FakeCore(), RaftStats()
+    return ReadIndexBatcher(SimpleNamespace(stats=stats), core), core, stats
 
 
 async def test_all_of_one_pass_of_the_loop_share_a_question() -> None:

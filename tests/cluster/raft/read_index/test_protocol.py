@@ -14,7 +14,7 @@ def rounds_of(core, world: World) -> dict[str, list[int]]:
     send = core.network.send
 
     def noting(peer: str, message: messages.Message) -> None:
-        if isinstance(message, messages.Append):
+        if isinstance(message, messages.AppendEntries):
             seen[peer].append(message.round)
         send(peer, message)
 

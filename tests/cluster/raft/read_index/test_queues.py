@@ -1,8 +1,8 @@
 """Read indexes: who is answered when, with what."""
 
 from strongroom_cluster.raft.read_index.queues import FollowerReads, LeaderReads
-from strongroom_cluster.raft.rejections import Refusals
-from strongroom_cluster.raft.replication.progress import Outgoing, Progress
+from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
 
 
 def test_one_round_serves_all_that_waited_before_it() -> None:
@@ -55,7 +55,7 @@ def test_a_follower_asks_one_question_at_a_time() -> None:
 
 
 def test_progress_never_goes_back_on_success_and_ignores_old_refusals() -> None:
-    peer = Progress(10)
+    peer = FollowerProgress(10)
     peer.sent(19, 100)
     peer.accept(15, 3)
     assert (peer.acked, peer.next_index) == (14, 20)
@@ -69,7 +69,7 @@ def test_progress_never_goes_back_on_success_and_ignores_old_refusals() -> None:
 
 
 def test_a_follower_that_lost_what_it_had_acknowledged_gets_it_again() -> None:
-    peer = Progress(10)
+    peer = FollowerProgress(10)
     peer.sent(19, 100)
     peer.accept(20, 4)
     assert peer.refuse(12, 5, 7)
@@ -78,7 +78,7 @@ def test_a_follower_that_lost_what_it_had_acknowledged_gets_it_again() -> None:
 
 
 def test_the_window_bounds_what_is_on_the_way() -> None:
-    peer = Progress(1)
+    peer = FollowerProgress(1)
     while peer.may_send:
         peer.sent(peer.next_index, 1 << 20)
     assert peer.next_index == 9
@@ -99,7 +99,7 @@ class Piece:
 
 
 def test_a_snapshot_goes_on_only_with_news() -> None:
-    outgoing = Outgoing(Piece(), sent=300, confirmed=100)
+    outgoing = OutgoingSnapshot(Piece(), sent=300, confirmed=100)
     assert not outgoing.acknowledge(100)
     assert not outgoing.acknowledge(0)
     assert not outgoing.acknowledge(400)
@@ -111,7 +111,7 @@ def test_a_snapshot_goes_on_only_with_news() -> None:
 
 
 def test_refusals_are_counted_and_seldom_logged() -> None:
-    refusals = Refusals()
+    refusals = RejectionLog()
     assert sum(refusals.note(5.0) for _ in range(100)) == 10
     assert refusals.note(15.1)
     assert refusals.count == 101

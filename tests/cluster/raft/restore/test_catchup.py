@@ -8,11 +8,11 @@ from structlog.testing import capture_logs
 from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now, use_clock
-from strongroom_cluster.raft.disk.space import Room, Space
-from strongroom_cluster.raft.events import RaftEvents
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, Progress
-from strongroom_cluster.raft.restore.catchup import FULL_PAUSE_SECONDS, PROGRESS_SECONDS, Catchup
-from strongroom_cluster.raft.stats import Stats
+from strongroom_cluster.raft.disk.space import DiskSpace, DiskStatus
+from strongroom_cluster.raft.events import RaftEventLogger
+from strongroom_cluster.raft.replication.progress import SNAPSHOT_PART_BYTES, FollowerProgress
+from strongroom_cluster.raft.restore.catchup import DISK_FULL_RETRY_SECONDS, PROGRESS_INTERVAL_SECONDS, SnapshotCatchup
+from strongroom_cluster.raft.stats import RaftStats
 from strongroom_storage.errors import StoreFull
 
 PART = b"x" * 100
@@ -90,11 +90,11 @@ class Node:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self.space = Space()
-        self.events = RaftEvents("n1", now)
-        self.stats = Stats()
+        self.space = DiskSpace()
+        self.events = RaftEventLogger("n1", now)
+        self.stats = RaftStats()
         self.sent: list[wire.Message] = []
-        self.progress: dict[str, Progress] = {"n2": Progress(1)}
+        self.progress: dict[str, FollowerProgress] = {"n2": FollowerProgress(1)}
         self.installed_at: list[int] = []
         self.failure: BaseException | None = None
         self.journal = self.network = self.configuration = self
@@ -131,10 +131,10 @@ def clock() -> Iterator[list[float]]:
 
 
 @pytest.fixture
-def parts(clock) -> tuple[Node, Machine, Catchup]:
+def parts(clock) -> tuple[Node, Machine, SnapshotCatchup]:
     machine = Machine()
     node = Node(machine)
-    return node, machine, Catchup(node, node, node, node)
+    return node, machine, SnapshotCatchup(node, node, node, node)
 
 
 def part(
@@ -186,7 +186,7 @@ def test_what_is_known_meanwhile_is_not_installed(parts) -> None:
     node.commit_index = node.durable_index = 50
     machine.writers[0].done(None)
     assert machine.writers[0].events == ["close"]
-    assert node.sent[-1] == wire.Ack(3, 51, True, 7)
+    assert node.sent[-1] == wire.AppendResponse(3, 51, True, 7)
 
 
 def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
@@ -233,11 +233,11 @@ def test_want_of_space_is_said_and_waited_for(parts, clock, when: str) -> None:
         writer.cannot = StoreFull()
         writer.done(None)
     assert writer.events[-1] == "close"
-    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, Room.NONE)
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
     catchup.on_part("n2", part(0))
-    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, Room.NONE)
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
     assert len(machine.writers) == 1
-    clock[0] += FULL_PAUSE_SECONDS
+    clock[0] += DISK_FULL_RETRY_SECONDS
     catchup.on_part("n2", part(0, b""))  # the leader only asks
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7)
     assert len(machine.writers) == 1
@@ -252,7 +252,7 @@ def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
         for number in range(8):
             catchup.on_part("n2", part(100 * number))
             machine.writers[0].store_one()
-            clock[0] += PROGRESS_SECONDS / 2
+            clock[0] += PROGRESS_INTERVAL_SECONDS / 2
     told = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]
     assert told == [
         ("snapshot being received", size, seconds) for size, seconds in ((300, 5.0), (500, 10.0), (700, 15.0))
@@ -261,7 +261,7 @@ def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
     with capture_logs() as logs:
         catchup.send("n2", progress, 1)
         for number in range(1, 22):
-            clock[0] += PROGRESS_SECONDS / 4
+            clock[0] += PROGRESS_INTERVAL_SECONDS / 4
             catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_PART_BYTES, 1))
         catchup.caught_up("n2", progress)
     events = [entry["event"] for entry in logs]

@@ -8,11 +8,11 @@ from sim.calm import calm
 from sim.history import Violation
 from sim.world import World, plan_for
 
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.restore import coordinator
-from strongroom_cluster.raft.restore.coordinator import Restoration
+from strongroom_cluster.raft.restore.coordinator import RestoreCoordinator
 
 STAGE = bytes(range(16))
 ARCHIVE = {"r0": 1000, "r1": 1001}
@@ -90,7 +90,7 @@ def test_writing_goes_on_until_the_entry_is_there_and_after_it_is_applied() -> N
         world.run_for(0.001)
     # Whoever reads now reads what the entry will replace; what they would write would come after it.
     assert not first.core.may_propose
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         write(first, 6)
     world.run_for(0.2)
     assert fates[0] < asked.index
@@ -101,13 +101,13 @@ def test_writing_goes_on_until_the_entry_is_there_and_after_it_is_applied() -> N
 def test_one_at_a_time_and_only_on_the_leader() -> None:
     world = calm()
     first = elected(world)
-    with pytest.raises(ProposalRefused, match="nothing is staged"):
+    with pytest.raises(ProposalRejected, match="nothing is staged"):
         first.core.restoration.begin(STAGE, print, print, print)
     Asked(world, first)
-    with pytest.raises(ProposalRefused, match="another"):
+    with pytest.raises(ProposalRejected, match="another"):
         Asked(world, first, STAGE[::-1])
     follower = next(node for node in world.nodes.values() if node is not first)
-    with pytest.raises(ProposalRefused, match="lead"):
+    with pytest.raises(ProposalRejected, match="lead"):
         Asked(world, follower)
 
 
@@ -218,7 +218,7 @@ def test_without_progress_it_is_given_up() -> None:
 
     world.post = post
     asked = Asked(world, first)
-    world.run_for(coordinator.IDLE_SECONDS_MAX + 1)
+    world.run_for(coordinator.IDLE_TIMEOUT_SECONDS + 1)
     assert "no majority took the snapshot in time" in asked.reason
     assert all(name in asked.reason for name in world.nodes if name != first.name)
     assert not asked.index
@@ -249,7 +249,7 @@ def test_one_node_that_cannot_keep_it_gets_the_state_in_the_end() -> None:
 
 
 def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(coordinator, "FORGOTTEN_SECONDS", 20.0)
+    monkeypatch.setattr(coordinator, "STAGED_TTL_SECONDS", 20.0)
     world = calm()
     first = elected(world)
     asked = Asked(world, first)
@@ -262,7 +262,7 @@ def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPa
         world.run_for(0.1)
         assert not follower.disk.stages
     follower.disk.stages[STAGE[::-1]] = b""
-    world.run_for(coordinator.FORGOTTEN_SECONDS + 1)
+    world.run_for(coordinator.STAGED_TTL_SECONDS + 1)
     assert not follower.disk.stages
 
 
@@ -310,9 +310,9 @@ def is_violated(seeds: int) -> bool:
 
 
 def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Restoration, "admit", lambda _self, _peer, message: message)
-    monkeypatch.setattr(Restoration, "sendable", lambda _self, _peer, entries: entries)
-    monkeypatch.setattr(Restoration, "may_send", lambda *_arguments: True)
+    monkeypatch.setattr(RestoreCoordinator, "admit", lambda _self, _peer, message: message)
+    monkeypatch.setattr(RestoreCoordinator, "sendable", lambda _self, _peer, entries: entries)
+    monkeypatch.setattr(RestoreCoordinator, "may_send", lambda *_arguments: True)
     assert is_violated(100)
 
 

@@ -11,8 +11,8 @@ from sim.world import World
 from structlog.testing import capture_logs
 
 from strongroom_cluster.raft.membership import (
-    ChangeRefused,
     Members,
+    MembershipChangeRejected,
     MembersInvalid,
     decode_members,
     encode_members,
@@ -20,14 +20,14 @@ from strongroom_cluster.raft.membership import (
 )
 from strongroom_cluster.raft.restore import quorum_recovery
 from strongroom_cluster.raft.restore.quorum_recovery import (
-    Rescue,
-    RescueRefused,
-    begin_rescue,
-    end_rescue,
-    load_rescue,
-    read_peers,
+    QuorumRecovery,
+    QuorumRecoveryRejected,
+    begin_quorum_recovery,
+    end_quorum_recovery,
+    load_quorum_recovery,
+    parse_peers_file,
 )
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 OLD = Members({"n0": "h:1", "n1": "h:2", "n2": "h:3"})
 
@@ -48,8 +48,10 @@ def test_vaults_form_is_read(tmp_path: Path) -> None:
     path.write_text(
         peers(peer("n0", non_voter=False), peer("n1", "[::1]:8201"), peer("n2", "node.example:1", non_voter=True))
     )
-    assert read_peers(path, "n0") == Members({"n0": "10.0.0.1:8201", "n1": "[::1]:8201"}, {"n2": "node.example:1"})
-    assert read_peers(path, "n2").learners
+    assert parse_peers_file(path, "n0") == Members(
+        {"n0": "10.0.0.1:8201", "n1": "[::1]:8201"}, {"n2": "node.example:1"}
+    )
+    assert parse_peers_file(path, "n2").learners
 
 
 @pytest.mark.parametrize(
@@ -86,28 +88,28 @@ def test_vaults_form_is_read(tmp_path: Path) -> None:
 )
 def test_what_makes_no_sense_is_refused_and_changes_nothing(tmp_path: Path, text: str, said: str) -> None:
     (tmp_path / "peers.json").write_text(text, encoding="latin-1")
-    with pytest.raises(RescueRefused, match=said) as refusal:
-        begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
+    with pytest.raises(QuorumRecoveryRejected, match=said) as refusal:
+        begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     assert str(tmp_path / "peers.json") in str(refusal.value)
     assert [path.name for path in tmp_path.iterdir()] == ["peers.json"]
 
 
 def test_a_node_without_data_is_refused(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(peers(peer("n0")))
-    with pytest.raises(RescueRefused, match="no data"):
-        begin_rescue(tmp_path, "n0", Members(), 0, 1000.0)
+    with pytest.raises(QuorumRecoveryRejected, match="no data"):
+        begin_quorum_recovery(tmp_path, "n0", Members(), 0, 1000.0)
 
 
 def test_vaults_place_is_looked_at_and_two_files_are_refused(tmp_path: Path) -> None:
     (tmp_path / "raft").mkdir()
     (tmp_path / "raft" / "peers.json").write_text(peers(peer("n0")))
     (tmp_path / "peers.json").write_text(peers(peer("n0")))
-    with pytest.raises(RescueRefused, match="keep one"):
-        begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
+    with pytest.raises(QuorumRecoveryRejected, match="keep one"):
+        begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     (tmp_path / "peers.json").unlink()
-    begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
+    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     assert (tmp_path / "raft" / "peers.json.applied").exists()
-    assert load_rescue(tmp_path, OLD).members.voters == {"n0": "10.0.0.1:8201"}
+    assert load_quorum_recovery(tmp_path, OLD).members.voters == {"n0": "10.0.0.1:8201"}
 
 
 class Crash(BaseException):
@@ -132,12 +134,12 @@ def test_a_crash_at_any_step_is_made_up_for(tmp_path: Path, monkeypatch: pytest.
                 Path, "replace", lambda path, target: crash() if path.name == "peers.json" else path.rename(target)
             )
         else:
-            patch.setattr(quorum_recovery, "sync_folder", crash)
+            patch.setattr(quorum_recovery, "sync_directory", crash)
         with pytest.raises(Crash):
-            begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
+            begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     for moment in (1001.0, 1002.0):
-        begin_rescue(tmp_path, "n0", OLD, 9, moment)
-    found = load_rescue(tmp_path, OLD)
+        begin_quorum_recovery(tmp_path, "n0", OLD, 9, moment)
+    found = load_quorum_recovery(tmp_path, OLD)
     assert (found.members.voters, found.replaced) == ({"n0": "10.0.0.1:8201"}, 0)
     assert (tmp_path / "peers.json.applied").exists()
     assert not (tmp_path / "peers.json").exists()
@@ -145,30 +147,30 @@ def test_a_crash_at_any_step_is_made_up_for(tmp_path: Path, monkeypatch: pytest.
 
 def test_a_rescue_is_over_when_the_store_has_newer_members(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(peers(peer("n0")))
-    begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
-    members = load_rescue(tmp_path, OLD).members
+    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+    members = load_quorum_recovery(tmp_path, OLD).members
     assert members.generation == 1000
-    assert load_rescue(tmp_path, members.with_learner("n7", "h:7")) is None
+    assert load_quorum_recovery(tmp_path, members.with_learner("n7", "h:7")) is None
     assert not (tmp_path / "rescue").exists()
-    end_rescue(tmp_path)
+    end_quorum_recovery(tmp_path)
     # A second one counts on, whatever the clock says.
     (tmp_path / "peers.json").write_text(peers(peer("n0")))
-    begin_rescue(tmp_path, "n0", members, 9, 5.0)
-    assert load_rescue(tmp_path, members).members.generation == 1001
+    begin_quorum_recovery(tmp_path, "n0", members, 9, 5.0)
+    assert load_quorum_recovery(tmp_path, members).members.generation == 1001
 
 
 def test_a_damaged_rescue_refuses_to_start(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(peers(peer("n0")))
-    begin_rescue(tmp_path, "n0", OLD, 9, 1000.0)
+    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     path = tmp_path / "rescue"
     good = path.read_bytes()
     for at in range(len(good)):
         path.write_bytes(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :])
-        with pytest.raises(RescueRefused, match="damaged"):
-            load_rescue(tmp_path, OLD)
+        with pytest.raises(QuorumRecoveryRejected, match="damaged"):
+            load_quorum_recovery(tmp_path, OLD)
         path.write_bytes(good[:at])
-        with pytest.raises(RescueRefused, match="damaged"):
-            load_rescue(tmp_path, OLD)
+        with pytest.raises(QuorumRecoveryRejected, match="damaged"):
+            load_quorum_recovery(tmp_path, OLD)
 
 
 def test_members_keep_their_generation() -> None:
@@ -179,7 +181,7 @@ def test_members_keep_their_generation() -> None:
     assert encode_members(Members({"a": "h:1"})) == encode_members(Members({"a": "h:1"}, {}, 0))
     with pytest.raises(MembersInvalid):
         decode_members(encode_members(members)[:-1] + b"\x00")
-    with pytest.raises(ChangeRefused, match="operator"):
+    with pytest.raises(MembershipChangeRejected, match="operator"):
         require_single_change(members, Members({"a": "h:1"}))
 
 
@@ -239,7 +241,7 @@ def test_survivors_with_different_tails_agree_and_keep_what_was_promised(
     forget_the_lost(world, left)
     for generation, name in enumerate(sorted(left), 1000):
         others = Members({other: f"{other}:1" for other in left}, {}, generation)
-        world.nodes[name].start(rescue=Rescue(others, 0))
+        world.nodes[name].start(rescue=QuorumRecovery(others, 0))
     check, world.check_promises = world.check_promises, bool  # what was committed before, the new members lack at first
     assert world.run_for(10, lambda: leading(world, left) is not None)
     assert world.run_for(5, lambda: all(not world.nodes[name].core.configuration.rescue for name in left))
@@ -341,7 +343,7 @@ async def test_a_file_that_makes_no_sense_stops_the_start(cluster, until):
     await cluster.kill("n0")
     path = cluster.folder / "n0" / "peers.json"
     path.write_text(peers(peer("n7")))
-    with pytest.raises(StoreDamaged, match="does not name this node"):
+    with pytest.raises(StoreCorrupt, match="does not name this node"):
         await cluster.start("n0")
     path.unlink()
     await cluster.start("n0")

@@ -4,18 +4,18 @@ import asyncio
 
 import pytest
 
-from strongroom_cluster.archive.layout import Facts, SumsSeal
-from strongroom_cluster.archive.unpack import Present, unpack
-from strongroom_cluster.archive.writer import Archive
-from strongroom_cluster.errors import ProposalRefused
+from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.unpack import RestoreContext, unpack_archive
+from strongroom_cluster.archive.writer import ArchiveWriter
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft.restore import staging
 from strongroom_cluster.raft.restore.staging import StageDraft
-from strongroom_cluster.write_tracker import CURRENT, Changes
+from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import LogBusy, NotActive, RootKeyInvalid
 
 ROOT_KEY = bytes(range(32))
 STAGE = bytes(range(16))
-FACTS = Facts("1", "now", 1, "id", "name", {}, 1)
+FACTS = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)
 
 
 async def put(store, path, value):
@@ -32,7 +32,7 @@ def get(store, path):
 
 def archive(store, root=ROOT_KEY):
     moment, index, term = store.moment()
-    data = b"".join(Archive(moment, (index, term), store.log.members, FACTS, SumsSeal(root)).pieces())
+    data = b"".join(ArchiveWriter(moment, (index, term), store.log.members, FACTS, SumsSealer(root)).pieces())
     moment.close()
     return data
 
@@ -44,7 +44,7 @@ async def stage(store, data, name=STAGE):
         file = store.stages.folder / staging.UPLOAD
         file.write_bytes(data)
         draft = StageDraft(store.stages.folder, staging.BUILT)
-        unpack(file, draft, Present(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
+        unpack_archive(file, draft, RestoreContext(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
         file.unlink()
         return draft
 
@@ -152,7 +152,7 @@ async def test_what_waited_to_be_written_is_refused(cluster):
     watched(leader)
     await put(leader, "k", b"later")
     await stage(leader, data)
-    began = Changes(era=leader.log.era)
+    began = RequestWrites(era=leader.log.era)
     restoring = asyncio.ensure_future(leader.log.restore(STAGE))
     outcomes = {"written": 0, "refused": 0}
 
@@ -175,12 +175,12 @@ async def test_what_waited_to_be_written_is_refused(cluster):
     assert view.get("k") == b"saved"
     assert outcomes["written"] > 0
     # A request that has read what is gone may write nothing.
-    token = CURRENT.set(began)
+    token = CURRENT_WRITES.set(began)
     try:
         with pytest.raises(LogBusy, match="restored"):
             leader.barrier.view("a/").transaction()
     finally:
-        CURRENT.reset(token)
+        CURRENT_WRITES.reset(token)
     await put(leader, "k", b"after")
     await leader.group.drain()
 
@@ -211,9 +211,9 @@ async def test_only_the_leader_restores(cluster, until):
     await put(leader, "k", b"saved")
     await until(lambda: follower.applied_index == leader.applied_index)
     await stage(leader, archive(leader))
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await follower.log.restore(STAGE)
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await leader.log.restore(STAGE[::-1])
 
 
@@ -227,7 +227,7 @@ async def test_a_restore_ends_when_the_node_leaves(cluster):
     restoring = asyncio.ensure_future(leader.log.restore(STAGE))
     await asyncio.sleep(0)
     await leader.leave()
-    with pytest.raises(ProposalRefused):
+    with pytest.raises(ProposalRejected):
         await restoring
     assert not leader.stages.has(STAGE)
     assert get(leader, "k") == b"saved"

@@ -8,16 +8,21 @@ from pathlib import Path
 import pytest
 from support.tiny_disk import tiny_disks
 
-from strongroom_cluster.checkpoint import checkpoints, make_checkpoint
-from strongroom_cluster.errors import JournalDamaged
+from strongroom_cluster.checkpoint import create_checkpoint, list_checkpoints
+from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES, StateMachine
 from strongroom_cluster.raft.membership import MEMBERS_KEY
 from strongroom_cluster.raft.restore import intent, staging
-from strongroom_cluster.raft.restore.staging import FileStages, StageDraft, StageRefused, finish_restoration
-from strongroom_cluster.raft.snapshot import Parser, SnapshotInvalid, stream
-from strongroom_cluster.recovery import Folder
+from strongroom_cluster.raft.restore.staging import (
+    FileStagedStates,
+    StageDraft,
+    StagingRejected,
+    finish_interrupted_restore,
+)
+from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, stream_snapshot
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.errors import StoreDamaged
+from strongroom_storage.errors import StoreCorrupt
 
 STAGE, OTHER = bytes(range(16)), bytes(range(16, 32))
 RECORDS = [(b"key%05d" % number, b"archive %d" % number * 20) for number in range(3000)]
@@ -28,8 +33,8 @@ class Node:
     """A store with ten entries applied, and its stages."""
 
     def __init__(self, path: Path) -> None:
-        self.folder = Folder(path)
-        finish_restoration(self.folder)
+        self.folder = StoreDirectory(path)
+        finish_interrupted_restore(self.folder)
         self.source, _ = self.folder.prepare()
         self.backend = LMDBBackend(self.folder.live)
         self.machine = StateMachine(self.backend)
@@ -38,7 +43,7 @@ class Node:
                 changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
                 self.machine.advance(index, 1, changes)
             self.folder.mark(is_clean=False)
-        self.stages = FileStages(self.folder, self.backend)
+        self.stages = FileStagedStates(self.folder, self.backend)
 
     def install(self) -> None:
         self.stages.install(STAGE, 11, 3)
@@ -88,7 +93,7 @@ def test_an_installed_state_is_all_there_is(tmp_path: Path) -> None:
     assert node.backend.epoch > epoch
     node.machine.advance(12, 3, [(b"later", b"x")])
     node.close()
-    assert list(checkpoints(tmp_path)) == [11]
+    assert list(list_checkpoints(tmp_path)) == [11]
     assert not (tmp_path / "staged" / STAGE.hex()).exists()
     again = Node(tmp_path)
     assert again.backend.get(b"later") == b"x"
@@ -120,14 +125,14 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
 ) -> None:
     node = Node(tmp_path)
     snapshot = node.backend.snapshot()
-    make_checkpoint(tmp_path, snapshot, 10, lambda: False)  # what a power cut leaves, beside the journal
+    create_checkpoint(tmp_path, snapshot, 10, lambda: False)  # what a power cut leaves, beside the journal
     snapshot.release()
     stage(node)
 
     def crash(*_arguments: object, **_keywords: object) -> None:
         raise Crash
 
-    complete, calls = staging.complete, []
+    complete, calls = staging.write_restore_metadata, []
 
     def second(*arguments) -> None:
         calls.append(1)
@@ -137,9 +142,9 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
 
     with monkeypatch.context() as patch:
         if step == "first copy":
-            patch.setattr(staging, "complete", crash)
+            patch.setattr(staging, "write_restore_metadata", crash)
         elif step == "second copy":
-            patch.setattr(staging, "complete", second)
+            patch.setattr(staging, "write_restore_metadata", second)
         elif step == "intent":
             patch.setattr(intent, "replace_file", crash)
         elif step == "rename":
@@ -170,13 +175,13 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
 
 
 def test_a_damaged_intent_refuses_to_start(tmp_path: Path) -> None:
-    folder = Folder(tmp_path)
+    folder = StoreDirectory(tmp_path)
     for text in (b"x", b"[]", b"{}"):
         (tmp_path / "restoring").write_bytes(text)
-        with pytest.raises(JournalDamaged):
-            finish_restoration(folder)
+        with pytest.raises(JournalCorrupt):
+            finish_interrupted_restore(folder)
     (tmp_path / "restoring").write_bytes(b'{"index": 5}')  # nothing had happened yet
-    finish_restoration(folder)
+    finish_interrupted_restore(folder)
     assert not (tmp_path / "restoring").exists()
     folder.unlock()
 
@@ -202,7 +207,7 @@ def test_only_what_is_wanted_is_kept(tmp_path: Path) -> None:
     reader = node.stages.open(OTHER)
     node.stages.keep({STAGE})
     assert (node.stages.has(STAGE), node.stages.has(OTHER)) == (True, False)
-    with pytest.raises(StoreDamaged):
+    with pytest.raises(StoreCorrupt):
         reader.read(0, 100)
     reader.close()
     node.close()
@@ -218,7 +223,7 @@ def test_several_readers_share_a_stage(tmp_path: Path) -> None:
     first.close()
     first.close()
     assert second.read(0, 1 << 30) == (whole, True)
-    parser = Parser()
+    parser = SnapshotParser()
     assert len(parser.take(whole)) == len(RECORDS) + 2
     second.close()
     assert node.stages.open(STAGE).read(0, 10)[0] == whole[:10]
@@ -246,7 +251,7 @@ async def receive(node: Node, data: bytes, step: int = 10_000) -> BaseException 
 
 async def test_a_state_is_received(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    assert await receive(node, b"".join(stream(iter(RECORDS), 0, 0))) is None
+    assert await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0))) is None
     assert node.stages.has(STAGE)
     node.install()
     assert node.backend.get(b"key00007") == dict(RECORDS)[b"key00007"]
@@ -255,7 +260,7 @@ async def test_a_state_is_received(tmp_path: Path) -> None:
 
 async def test_a_damaged_or_short_state_is_not_kept(tmp_path: Path) -> None:
     node = Node(tmp_path)
-    whole = b"".join(stream(iter(RECORDS), 0, 0))
+    whole = b"".join(stream_snapshot(iter(RECORDS), 0, 0))
     for data in (whole[:-1], whole[:5000], whole[:5000] + b"x" + whole[5001:], b"x" * 100):
         assert isinstance(await receive(node, data), SnapshotInvalid)
     node.close()
@@ -265,8 +270,8 @@ async def test_a_damaged_or_short_state_is_not_kept(tmp_path: Path) -> None:
 async def test_a_state_that_does_not_fit_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node(tmp_path)
     monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
-    error = await receive(node, b"".join(stream(iter(RECORDS), 0, 0)))
-    assert isinstance(error, StageRefused)
+    error = await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0)))
+    assert isinstance(error, StagingRejected)
     assert "must stay free" in str(error)
     node.close()
     assert not any(node.stages.folder.iterdir())
@@ -276,7 +281,7 @@ async def test_a_receiver_that_is_closed_early_keeps_nothing(tmp_path: Path) -> 
     node = Node(tmp_path)
     receiver = node.stages.receive(STAGE)
     told = []
-    receiver.write(b"".join(stream(iter(RECORDS), 0, 0)), told.append)
+    receiver.write(b"".join(stream_snapshot(iter(RECORDS), 0, 0)), told.append)
     receiver.finish(told.append)
     receiver.close()
     while len(told) < 2:
@@ -291,9 +296,9 @@ def test_a_checkpoint_that_is_late_deletes_no_newer_one(tmp_path: Path) -> None:
     snapshot = node.backend.snapshot()
     (tmp_path / "checkpoint-00000000000000000011").mkdir()
     shutil.copy(tmp_path / "store" / "data.mdb", tmp_path / "checkpoint-00000000000000000011")
-    assert make_checkpoint(tmp_path, snapshot, 10, lambda: False)
+    assert create_checkpoint(tmp_path, snapshot, 10, lambda: False)
     snapshot.release()
-    assert sorted(checkpoints(tmp_path)) == [10, 11]
+    assert sorted(list_checkpoints(tmp_path)) == [10, 11]
     node.close()
 
 
@@ -306,8 +311,8 @@ def test_a_draft_that_no_quota_allows_is_refused(tmp_path: Path, monkeypatch: py
         draft.store.close()
         draft.store = LMDBBackend(disk.folder)
         records = [(b"%03d" % number, os.urandom(9000)) for number in range(200)]
-        with pytest.raises(StageRefused, match="no space"):
+        with pytest.raises(StagingRejected, match="no space"):
             draft.append(records)
-        with pytest.raises(StageRefused, match="no space"):
+        with pytest.raises(StagingRejected, match="no space"):
             draft.put(records)
         draft.discard()

@@ -13,7 +13,7 @@ from support.fake_kms import FakeKMS
 from strongroom_cluster.store import open_store
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 from strongroom_storage.errors import LogFailed, NotActive
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -32,7 +32,7 @@ class Place:
     def seal(self, name):
         """`kms` and `second` are of one kind."""
         kind = "fakekms" if name in ("kms", "second") else name
-        return make_seal() if name == "shamir" else self.services[name].seal(kind)
+        return create_seal() if name == "shamir" else self.services[name].seal(kind)
 
     def harness(self, name, old=""):
         """A node configured with a seal, and perhaps with a disabled one."""

@@ -8,7 +8,7 @@ from support.ceremonies import forged_beside
 
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy
-from strongroom_storage.write_future import Ticket
+from strongroom_storage.write_future import WriteFuture
 
 IDLE = {
     "nonce": "",
@@ -295,7 +295,7 @@ async def test_a_client_that_goes_away_does_not_leave_half_a_rekey(opened, monke
     waiting = []
 
     def slowly(operations):
-        ticket = Ticket()
+        ticket = WriteFuture()
 
         async def later():
             await release.wait()

@@ -4,7 +4,7 @@ import pytest
 from support.ceremonies import STATIC, CeremonyHarness, forged_beside
 from support.fake_kms import FakeKMS
 
-from strongroom_cluster.forwarding.outcome import Forwarded, ForwardRefused
+from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardRejected
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier
 from strongroom_node.core.ceremonies.root_key_store import (
@@ -16,14 +16,14 @@ from strongroom_node.core.ceremonies.root_key_store import (
 )
 from strongroom_node.core.ceremonies.seal_peers import ADOPT, Peer, handle_peer_request
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
 
 GONE = SealUnavailable("connection refused")
 NEW_SEALS = {
-    "static": lambda: make_seal("static", STATIC),
+    "static": lambda: create_seal("static", STATIC),
     "same-kind": lambda: FakeKMS("another").seal(),
-    "shamir": make_seal,
+    "shamir": create_seal,
 }
 
 
@@ -85,8 +85,8 @@ async def standby(node, old_kms):
 
     async def channel(header, payload, timeout_seconds):
         if header["kind"] in standby.drops:
-            raise ForwardRefused("connection refused")
-        request = Forwarded("active", header, payload, timeout_seconds)
+            raise ForwardRejected("connection refused")
+        request = ForwardedRequest("active", header, payload, timeout_seconds)
         return await handle_peer_request(request, standby.keeper.custody, standby.keeper.staged, catch_up)
 
     node.peers["standby"] = Peer("", channel)
@@ -110,7 +110,7 @@ async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_s
 
 async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_key(node):
     await node.keeper.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
-    await change_seal(node, make_seal())
+    await change_seal(node, create_seal())
     assert not node.keeper.rekey.status()["started"]
 
 
@@ -202,7 +202,7 @@ async def test_a_root_key_that_is_replaced_meanwhile_is_not_overwritten(node):
     ("staged", "reason"),
     [
         (None, 'standby: its seal is "fakekms" .no new seal is staged there'),
-        (make_seal("static", STATIC | {"current_key": "22" * 32}), "standby: its seal does not unwrap"),
+        (create_seal("static", STATIC | {"current_key": "22" * 32}), "standby: its seal does not unwrap"),
     ],
 )
 async def test_a_standby_that_could_not_restart_blocks_the_change(node, standby, staged, reason):
@@ -237,7 +237,7 @@ async def test_a_standby_that_misses_the_notification_is_named_and_adopts_later(
 
 
 async def test_a_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
-    await change_seal(node, make_seal(), skip_nodes=["standby"])
+    await change_seal(node, create_seal(), skip_nodes=["standby"])
     old_kms.failure = None
     nonce = (await standby.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
     await standby.ask("PUT", "rekey/update", {"key": node.keys[0], "nonce": nonce})
@@ -256,7 +256,7 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
 
 async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
     rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
-    opened_static.keeper.stage_seal(make_seal("static", rotated))
+    opened_static.keeper.stage_seal(create_seal("static", rotated))
     await opened_static.keeper.staged.adopt_if_current()
     assert opened_static.keeper.custody.seal is opened_static.seal
 

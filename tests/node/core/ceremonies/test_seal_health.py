@@ -9,7 +9,7 @@ from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, RO
 from strongroom_node.core.ceremonies.seal_health import HEALTHY_SECONDS, UNHEALTHY_SECONDS, SealWatch
 from strongroom_storage.errors import LogFailed, NotActive
 from strongroom_storage.seal.errors import SealUnavailable
-from strongroom_storage.seal.wrapped import wrapped_key
+from strongroom_storage.seal.wrapped import read_wrapped_key
 
 
 @pytest.fixture
@@ -29,7 +29,9 @@ async def harness(service):
 
 
 def key_ids(harness):
-    return {wrapped_key(harness.store.barrier.get_plain(path)).key_id for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)}
+    return {
+        read_wrapped_key(harness.store.barrier.get_plain(path)).key_id for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)
+    }
 
 
 async def test_absence_is_told_once_and_counted(service, harness):

@@ -7,15 +7,15 @@ import pytest
 import trustme
 from support.server import free_port
 
-from strongroom_cluster.join import Candidate
-from strongroom_node.ha.join.client import Asking, JoinUnanswered
+from strongroom_cluster.join import JoinCandidate
+from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
 
 
 async def refusal(port: int, authority: trustme.CA) -> str:
     target = JoinTarget(f"https://localhost:{port}", ca_certificate=authority.cert_pem.bytes().decode())
-    with pytest.raises(JoinUnanswered) as refused:
-        await Asking(Candidate("two", "127.0.0.1:8201", False, 1), [target]).invitation()
+    with pytest.raises(JoinUnavailable) as refused:
+        await JoinClient(JoinCandidate("two", "127.0.0.1:8201", False, 1), [target]).invitation()
     return str(refused.value)
 
 

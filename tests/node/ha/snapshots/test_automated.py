@@ -8,9 +8,9 @@ from support.raft_node import Body, running_raft_node
 
 from strongroom_cluster.raft.restore import staging
 from strongroom_node.ha.snapshots import automated as module
-from strongroom_node.ha.snapshots.automated import Outcome, Schedule, next_start
+from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule, compute_next_start
 from strongroom_node.sdk.errors import BadRequest, NotFound, PolicyDenied
-from strongroom_node.telemetry.consensus import watch_consensus
+from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
 AUTO = "sys/storage/raft/snapshot-auto"
@@ -55,11 +55,11 @@ async def status(node, name="daily"):
 
 
 def test_when_it_is_due():
-    schedule = Schedule(interval=3600)
-    assert next_start(schedule, Outcome(), 1000.0) == 1000.0
-    assert next_start(schedule, Outcome(tried=500.0, started=500.0), 1000.0) == 4100.0
-    assert next_start(schedule, Outcome(tried=500.0, errors=3), 1000.0) == 500.0 + module.RETRY_SECONDS
-    assert next_start(Schedule(interval=60), Outcome(tried=500.0, errors=3), 1000.0) == 560.0
+    schedule = SnapshotSchedule(interval=3600)
+    assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
+    assert compute_next_start(schedule, ScheduleStatus(tried=500.0, started=500.0), 1000.0) == 4100.0
+    assert compute_next_start(schedule, ScheduleStatus(tried=500.0, errors=3), 1000.0) == 500.0 + module.RETRY_SECONDS
+    assert compute_next_start(SnapshotSchedule(interval=60), ScheduleStatus(tried=500.0, errors=3), 1000.0) == 560.0
 
 
 async def test_it_runs_what_is_due_and_sleeps_until_the_next(node):
@@ -233,7 +233,7 @@ async def test_the_time_of_the_last_one_is_shown_after_a_restart_too(node):
     await configured(node)
 
     metrics = Metrics()
-    watch_consensus(node.cluster, lambda: True, metrics)
+    register_raft_metrics(node.cluster, lambda: True, metrics)
 
     def shown():
         families = {family.name: family for family in metrics.families()}

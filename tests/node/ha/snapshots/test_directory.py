@@ -6,7 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_node.ha.snapshots.directory import AllowedFolders, Folder, FolderRefused, Place
+from strongroom_node.ha.snapshots.directory import (
+    AllowedDirectories,
+    ConfinedPath,
+    DirectoryNotAllowed,
+    SnapshotDirectory,
+)
 
 ANY = re.compile(r"s-.*\.snap")
 
@@ -21,7 +26,7 @@ def storage(tmp_path):
 @pytest.fixture
 def folders(storage, tmp_path):
     (tmp_path / "backup").mkdir()
-    return AllowedFolders(storage, (str(tmp_path / "backup"), "relative/is/ignored"))
+    return AllowedDirectories(storage, (str(tmp_path / "backup"), "relative/is/ignored"))
 
 
 def test_relative_paths_lead_below_the_storage_folder(folders, storage):
@@ -39,12 +44,12 @@ def test_absolute_paths_must_be_allowed(folders, storage, tmp_path):
         f"{storage}/snapshots/../journal", "../x", "a/../../x", "", "a\x00b", "a\nb", "a/" * 40, "a" * 300,
         f"{storage}/snapshotsx", "//etc",
     ):  # fmt: skip
-        with pytest.raises(FolderRefused):
+        with pytest.raises(DirectoryNotAllowed):
             folders.place(prefix)
 
 
 def test_folders_are_made_for_the_owner_only(folders, storage):
-    with Folder(folders.place("a/b")) as folder:
+    with SnapshotDirectory(folders.place("a/b")) as folder:
         assert folder.path == storage / "snapshots" / "a" / "b"
         assert folder.free_bytes() > 0
     for path in (storage / "snapshots", storage / "snapshots" / "a", storage / "snapshots" / "a" / "b"):
@@ -57,29 +62,29 @@ def test_no_link_is_followed(folders, storage, tmp_path, at):
     elsewhere.mkdir()
     (storage / at).parent.mkdir(parents=True, exist_ok=True)
     (storage / at).symlink_to(elsewhere)
-    with pytest.raises(FolderRefused, match="links are not followed"):
-        Folder(folders.place("a/b"))
+    with pytest.raises(DirectoryNotAllowed, match="links are not followed"):
+        SnapshotDirectory(folders.place("a/b"))
     assert not list(elsewhere.iterdir())
 
 
 def test_a_configured_folder_that_is_a_link_is_refused(folders, tmp_path):
     (tmp_path / "backup").rmdir()
     (tmp_path / "backup").symlink_to("/tmp")
-    with pytest.raises(FolderRefused):
-        Folder(folders.place(f"{tmp_path}/backup/x"))
-    with pytest.raises(FolderRefused):
-        Folder(Place(tmp_path / "nothing", ()))
+    with pytest.raises(DirectoryNotAllowed):
+        SnapshotDirectory(folders.place(f"{tmp_path}/backup/x"))
+    with pytest.raises(DirectoryNotAllowed):
+        SnapshotDirectory(ConfinedPath(tmp_path / "nothing", ()))
 
 
 def test_a_file_in_the_way_is_no_folder(folders, storage):
     (storage / "snapshots").write_text("x")
-    with pytest.raises(FolderRefused):
-        Folder(folders.place("a"))
+    with pytest.raises(DirectoryNotAllowed):
+        SnapshotDirectory(folders.place("a"))
     assert (storage / "snapshots").read_text() == "x"
 
 
 def test_a_file_gets_its_name_when_it_is_whole(folders, storage):
-    with Folder(folders.place("a")) as folder:
+    with SnapshotDirectory(folders.place("a")) as folder:
         folder.create("s-1.snap.incomplete")
         folder.write(b"x" * 100_000)
         assert folder.stored(ANY) == []
@@ -91,7 +96,7 @@ def test_a_file_gets_its_name_when_it_is_whole(folders, storage):
 def test_nothing_that_is_there_is_written_to(folders, storage, tmp_path):
     precious = tmp_path / "precious"
     precious.write_text("x")
-    with Folder(folders.place("a")) as folder:
+    with SnapshotDirectory(folders.place("a")) as folder:
         (folder.path / "link").symlink_to(precious)
         (folder.path / "file").write_text("x")
         (folder.path / "dangling").symlink_to(tmp_path / "made")
@@ -103,7 +108,7 @@ def test_nothing_that_is_there_is_written_to(folders, storage, tmp_path):
 
 
 def test_only_own_files_are_counted(folders, tmp_path):
-    with Folder(folders.place("a")) as folder:
+    with SnapshotDirectory(folders.place("a")) as folder:
         (folder.path / "s-1.snap").write_bytes(b"1")
         (folder.path / "s-2.snap").mkdir()
         (folder.path / "s-3.snap").symlink_to("s-1.snap")
@@ -120,10 +125,10 @@ def test_only_own_files_are_counted(folders, tmp_path):
 
 def test_descriptors_are_given_back(folders):
     before = len(os.listdir("/proc/self/fd"))
-    folder = Folder(folders.place("a"))
+    folder = SnapshotDirectory(folders.place("a"))
     folder.create("draft")
     del folder
-    with Folder(folders.place("a")) as folder:
+    with SnapshotDirectory(folders.place("a")) as folder:
         folder.close()
     assert len(os.listdir("/proc/self/fd")) == before
     assert Path(folders.place("a").path / "draft").exists()

@@ -11,9 +11,9 @@ from support.ceremonies import STATIC
 from support.fake_kms import FakeKMS
 from support.raft_node import Body, running_raft_node
 
-from strongroom_cluster.errors import ProposalRefused, ProposalUndecided
+from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.raft.restore import staging
-from strongroom_cluster.write_tracker import Changes
+from strongroom_cluster.write_tracker import RequestWrites
 from strongroom_node.ha.snapshots import restorer as restoring
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -23,7 +23,7 @@ from strongroom_node.sdk.errors import (
     Sealed,
     Unavailable,
 )
-from strongroom_node.seals.registry import make_seal
+from strongroom_node.seals.registry import create_seal
 
 SNAPSHOT = "sys/storage/raft/snapshot"
 
@@ -177,7 +177,7 @@ async def test_what_is_no_snapshot_changes_nothing(node, archive):
 
 
 @pytest.mark.parametrize(("fate", "words"), [
-    (ProposalRefused("no majority"), "nothing has changed: no majority"), (ProposalUndecided("too late"), "is unknown"),
+    (ProposalRejected("no majority"), "nothing has changed: no majority"), (ProposalTimedOut("too late"), "is unknown"),
 ])  # fmt: skip
 async def test_the_words_say_what_is_known(node, archive, monkeypatch, fate, words):
     async def restore(_stage):
@@ -336,13 +336,13 @@ async def restore_by_force(node, archive, token) -> None:
     node.token = token
 
 
-def known_changes() -> list[Changes]:
+def known_changes() -> list[RequestWrites]:
     """What anything still running counts as the writes of a request."""
     gc.collect()
-    return [kept for kept in gc.get_objects() if type(kept) is Changes]
+    return [kept for kept in gc.get_objects() if type(kept) is RequestWrites]
 
 
-@pytest.mark.parametrize("seal", [partial(make_seal, "static", STATIC), FakeKMS("key").seal])
+@pytest.mark.parametrize("seal", [partial(create_seal, "static", STATIC), FakeKMS("key").seal])
 async def test_a_node_that_opens_itself_serves_what_was_restored_by_force(tmp_path, seal):
     """The request that restores ends, and with it what it may write; what it starts goes on."""
     before = known_changes()
@@ -364,7 +364,7 @@ def indexes(node) -> set[int]:
 
 async def test_what_was_changed_last_before_a_restore_is_forgotten(tmp_path):
     """Its record may have the index then that the restored one gets: of an archive whose cluster was further."""
-    seal = partial(make_seal, "static", STATIC)
+    seal = partial(create_seal, "static", STATIC)
     kinds = {"sys/mounts/kv/tune": "default_lease_ttl", "sys/quotas/rate-limit/q": "rate"}
     async with running_raft_node(tmp_path / "n0", seal=seal()) as node:
         await node.ask("update", "sys/mounts/kv", type="kv")

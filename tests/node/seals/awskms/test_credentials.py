@@ -8,10 +8,10 @@ from aiobotocore.session import AioSession
 from support.moto import ACCOUNT, REGION
 from support.seal_suite import KEY
 
-from strongroom_node.seals.awskms.credentials import Credentials
-from strongroom_node.seals.awskms.keys import AWSKeys
+from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
+from strongroom_node.seals.awskms.keys import AWSKeyService
 from strongroom_node.seals.awskms.settings import read_settings
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealRefused
 
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/unseal"
@@ -26,7 +26,7 @@ def role(moto, given, monkeypatch):
 
 
 def credentials(given, now):
-    return Credentials(AioSession(), read_settings(Stanza("awskms", given)), now)
+    return KMSCredentialProvider(AioSession(), read_settings(SealStanza("awskms", given)), now)
 
 
 async def test_a_role_is_taken_on_once_and_again_before_its_end(role):
@@ -43,7 +43,7 @@ async def test_a_role_is_taken_on_once_and_again_before_its_end(role):
 
 
 async def test_a_role_signs(role):
-    service = AWSKeys(read_settings(Stanza("awskms", role)))
+    service = AWSKeyService(read_settings(SealStanza("awskms", role)))
     assert await service.decrypt(await service.encrypt(KEY)) == KEY
 
 
@@ -52,11 +52,11 @@ async def test_a_web_identity_needs_no_keys(role, tmp_path):
     file.write_text("eyJ.web.identity\n")
     without = {name: value for name, value in role.items() if name not in ("access_key", "secret_key")}
     given = {**without, "web_identity_token_file": str(file)}
-    service = AWSKeys(read_settings(Stanza("awskms", given)))
+    service = AWSKeyService(read_settings(SealStanza("awskms", given)))
     assert await service.decrypt(await service.encrypt(KEY)) == KEY
     file.unlink()
     with pytest.raises(SealRefused, match="web_identity_token_file cannot be read"):
-        await AWSKeys(read_settings(Stanza("awskms", given))).encrypt(KEY)
+        await AWSKeyService(read_settings(SealStanza("awskms", given))).encrypt(KEY)
 
 
 async def test_without_a_role_the_stanzas_keys_sign_or_the_sdk_decides(given):

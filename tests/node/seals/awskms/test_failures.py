@@ -5,10 +5,10 @@ from botocore import exceptions
 from support.fake_vault import running_fake
 
 from strongroom_node.seals.awskms import keys
-from strongroom_node.seals.awskms.failures import failure
-from strongroom_node.seals.awskms.keys import AWSKeys
+from strongroom_node.seals.awskms.failures import classify_error
+from strongroom_node.seals.awskms.keys import AWSKeyService
 from strongroom_node.seals.awskms.settings import read_settings
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 
@@ -26,7 +26,7 @@ def server(monkeypatch):
 @pytest.fixture
 def service(server):
     given = {"region": "eu-west-1", "endpoint": server.address, "access_key": "AK", "secret_key": "SK"}
-    return AWSKeys(read_settings(Stanza("awskms", {**given, "kms_key_id": ARN})))
+    return AWSKeyService(read_settings(SealStanza("awskms", {**given, "kms_key_id": ARN})))
 
 
 @pytest.mark.parametrize(
@@ -83,6 +83,6 @@ async def test_what_is_no_answer_of_kms_is_unavailable(server, service, body):
     ],
 )
 def test_failures_on_the_way(error, kind):
-    made = failure("Encrypt", error)
+    made = classify_error("Encrypt", error)
     assert type(made) is kind
     assert "secret.internal" not in str(made)

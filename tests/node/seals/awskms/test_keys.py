@@ -8,19 +8,19 @@ from support.moto import ACCOUNT, REGION
 from support.seal_suite import KEY, SealSuite
 from support.server import free_port
 
-from strongroom_node.seals.awskms.keys import CONTEXT, AWSKeys
-from strongroom_node.seals.awskms.settings import in_region, is_same_key, read_settings
-from strongroom_node.seals.registry import make_seal
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.awskms.keys import ENCRYPTION_CONTEXT, AWSKeyService
+from strongroom_node.seals.awskms.settings import is_same_key, read_settings, replace_arn_region
+from strongroom_node.seals.registry import create_seal
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
-from strongroom_storage.seal.wrapped import WrappedKey, seal_wrapped, wrapped_key
+from strongroom_storage.seal.wrapped import WrappedKey, read_wrapped_key, seal_wrapped
 
 FOREIGN = "arn:aws:kms:eu-west-1:999999999999:key/00000000-0000-0000-0000-000000000000"
 
 
 @pytest.fixture
 def seal(given):
-    return make_seal("awskms", given)
+    return create_seal("awskms", given)
 
 
 class Stranger:
@@ -40,7 +40,7 @@ class TestAWSKMS(SealSuite):
 
     @pytest.fixture
     def away(self, given):
-        return make_seal("awskms", {**given, "endpoint": f"http://127.0.0.1:{free_port()}"})
+        return create_seal("awskms", {**given, "endpoint": f"http://127.0.0.1:{free_port()}"})
 
     @pytest.fixture
     def rotate(self, moto, seal):
@@ -54,12 +54,12 @@ class TestAWSKMS(SealSuite):
 
 
 def keys(given, **more):
-    return AWSKeys(read_settings(Stanza("awskms", {**given, **more})))
+    return AWSKeyService(read_settings(SealStanza("awskms", {**given, **more})))
 
 
 async def test_the_key_id_is_the_keys_own_arn(moto, given):
     arn = moto.make_key("alias/named")
-    wrapped = wrapped_key(await make_seal("awskms", {**given, "kms_key_id": "alias/named"}).wrap(KEY))
+    wrapped = read_wrapped_key(await create_seal("awskms", {**given, "kms_key_id": "alias/named"}).wrap(KEY))
     assert wrapped.key_id == arn
     assert f":{ACCOUNT}:" in arn
 
@@ -69,7 +69,7 @@ async def test_what_was_encrypted_without_our_context_is_refused(moto, given):
     wrapped = WrappedKey(foreign["KeyId"], base64.b64decode(foreign["CiphertextBlob"]))
     with pytest.raises(UnwrapFailed, match="InvalidCiphertextException"):
         await keys(given).decrypt(wrapped)
-    assert CONTEXT == {"application": "strongroom", "purpose": "seal"}  # stored keys open with this one only
+    assert ENCRYPTION_CONTEXT == {"application": "strongroom", "purpose": "seal"}  # stored keys open with this one only
 
 
 @pytest.mark.parametrize("key_id", ["", "alias/unseal", "00000000-0000-0000-0000-000000000000", FOREIGN, "a:b:c:d::f"])
@@ -89,7 +89,7 @@ async def test_a_replica_of_a_multi_region_key_opens_what_another_wrapped(given)
         assert kms.asked[0].json["KeyId"] == replica
     assert is_same_key(arn, replica)
     single = given["kms_key_id"]
-    assert in_region(single, "us-west-2") == single  # no replica, so KMS decides
+    assert replace_arn_region(single, "us-west-2") == single  # no replica, so KMS decides
     assert not is_same_key(single, single.replace(REGION, "us-west-2"))
 
 

@@ -7,13 +7,13 @@ import sys
 import pytest
 
 from strongroom_node.seals import awskms
-from strongroom_node.seals.awskms.settings import account_of, read_settings
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.awskms.settings import parse_arn_account, read_settings
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealConfigInvalid
 
 
 def read(**settings):
-    return read_settings(Stanza("awskms", {"kms_key_id": "alias/unseal", **settings}))
+    return read_settings(SealStanza("awskms", {"kms_key_id": "alias/unseal", **settings}))
 
 
 def test_a_whole_stanza_prints_without_secrets():
@@ -53,7 +53,7 @@ def test_what_cannot_work_is_refused(settings, reason):
     ],
 )
 def test_the_account_of_a_key(key, account):
-    assert account_of(key) == account
+    assert parse_arn_account(key) == account
 
 
 def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
@@ -61,7 +61,7 @@ def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
     with pytest.raises(
         SealConfigInvalid, match=r"the AWS SDK is missing: install it with pip install 'strongroom\[awskms\]'"
     ):
-        awskms.make({"kms_key_id": "k"})
+        awskms.create_seal({"kms_key_id": "k"})
     assert importlib.util.find_spec(awskms.SDK) is not None
 
 

@@ -9,9 +9,9 @@ import trustme
 from support.fake_vault import running_fake
 from support.server import free_port
 
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit import client as client_module
-from strongroom_node.seals.transit.client import ANSWER_BYTES_MAX, CallRefused, TransitClient
+from strongroom_node.seals.transit.client import RESPONSE_BYTES_MAX, TransitClient, TransitRequestRejected
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
@@ -21,7 +21,7 @@ NAME = "vault.test"
 
 def client(address, **more):
     given = {"address": address, "mount_path": "transit", "key_name": "k", "token": TOKEN, **more}
-    return TransitClient(read_settings(Stanza("transit", given)))
+    return TransitClient(read_settings(SealStanza("transit", given)))
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ async def test_a_good_answer_and_what_was_asked(server):
 @pytest.mark.parametrize(
     ("status", "kind"),
     [
-        (400, CallRefused),
+        (400, TransitRequestRejected),
         (401, SealRefused),
         (403, SealRefused),
         (404, SealRefused),
@@ -91,7 +91,7 @@ async def test_what_is_no_answer_of_an_api(server, body):
 
 
 async def test_an_endless_answer_is_not_read_to_its_end(server):
-    server.answer("POST", "x", b" " * (ANSWER_BYTES_MAX + 1))
+    server.answer("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
     assert "too large" in await failure(server, SealUnavailable)
 
 
@@ -121,7 +121,7 @@ async def test_nobody_there(address, reason):
 
 
 async def test_one_that_accepts_and_says_nothing(monkeypatch):
-    monkeypatch.setattr(client_module, "CALL_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(client_module, "CALL_TIMEOUT_SECONDS", 0.05)
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()

@@ -6,13 +6,13 @@ from support.seal_suite import KEY, SealSuite
 from support.server import free_port
 from support.transit_server import TransitServer
 
-from strongroom_node.seals.registry import make_seal
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.registry import create_seal
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit.client import TransitClient
-from strongroom_node.seals.transit.renewal import Renewal
+from strongroom_node.seals.transit.renewal import TransitTokenRenewer
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
-from strongroom_storage.seal.wrapped import wrapped_key
+from strongroom_storage.seal.wrapped import read_wrapped_key
 
 
 def settings(transit_server: TransitServer, key: str, **more) -> dict[str, str]:
@@ -32,18 +32,18 @@ def given(transit_server, transit_key):
 
 @pytest.fixture
 def seal(given):
-    return make_seal("transit", given)
+    return create_seal("transit", given)
 
 
 class TestTransit(SealSuite):
     @pytest.fixture
     def stranger(self, transit_server):
         transit_server.make_key("stranger")
-        return make_seal("transit", settings(transit_server, "stranger"))
+        return create_seal("transit", settings(transit_server, "stranger"))
 
     @pytest.fixture
     def away(self, given):
-        return make_seal("transit", {**given, "address": f"http://127.0.0.1:{free_port()}"})
+        return create_seal("transit", {**given, "address": f"http://127.0.0.1:{free_port()}"})
 
     @pytest.fixture
     def rotate(self, transit_server, transit_key, seal):
@@ -55,10 +55,10 @@ class TestTransit(SealSuite):
 
 
 async def test_the_key_id_tells_mount_key_and_version(transit_server, transit_key, given, seal):
-    assert wrapped_key(await seal.wrap(KEY)).key_id == f"transit/{transit_key}:v1"
+    assert read_wrapped_key(await seal.wrap(KEY)).key_id == f"transit/{transit_key}:v1"
     transit_server.rotate(transit_key)
-    prefixed = make_seal("transit", {**given, "key_id_prefix": "east/"})
-    assert wrapped_key(await prefixed.wrap(KEY)).key_id == f"east/transit/{transit_key}:v2"
+    prefixed = create_seal("transit", {**given, "key_id_prefix": "east/"})
+    assert read_wrapped_key(await prefixed.wrap(KEY)).key_id == f"east/transit/{transit_key}:v2"
 
 
 async def test_a_version_that_may_not_decrypt_any_more_is_refused(transit_server, transit_key, seal):
@@ -79,7 +79,7 @@ async def test_a_version_that_may_not_decrypt_any_more_is_refused(transit_server
     ],
 )
 async def test_what_the_server_does_not_allow_is_refused_and_not_unavailable(given, change, reason):
-    seal = make_seal("transit", {**given, **change})
+    seal = create_seal("transit", {**given, **change})
     with pytest.raises(SealRefused, match=reason) as refused:
         await seal.wrap(KEY)
     assert "hvs" not in str(refused.value)
@@ -87,14 +87,14 @@ async def test_what_the_server_does_not_allow_is_refused_and_not_unavailable(giv
 
 
 async def test_a_mount_that_is_not_there_is_said(transit_server, given):
-    seal = make_seal("transit", {**given, "token": transit_server.token, "mount_path": "elsewhere"})
+    seal = create_seal("transit", {**given, "token": transit_server.token, "mount_path": "elsewhere"})
     with pytest.raises(SealRefused, match="no transit engine at mount_path"):
         await seal.wrap(KEY)
 
 
 async def test_a_token_that_has_expired_is_refused(transit_server, transit_key, given):
     token = transit_server.make_token(transit_key, ttl="1h")
-    seal = make_seal("transit", {**given, "token": token})
+    seal = create_seal("transit", {**given, "token": token})
     blob = await seal.wrap(KEY)
     transit_server.ask("POST", "auth/token/revoke", {"token": token})
     with pytest.raises(SealRefused, match="the token has expired"):
@@ -106,11 +106,11 @@ async def test_a_namespace_is_asked_for_by_header(transit_server, transit_key, g
     transit_server.ask("POST", "sys/namespaces/team")
     transit_server.ask("POST", "team/sys/mounts/transit", {"type": "transit"})
     transit_server.ask("POST", f"team/transit/keys/{transit_key}")
-    there = make_seal("transit", {**given, "token": transit_server.token, "namespace": "team/"})
+    there = create_seal("transit", {**given, "token": transit_server.token, "namespace": "team/"})
     blob = await there.wrap(KEY)
     assert (await there.unwrap(blob)).reveal() == KEY
     with pytest.raises(UnwrapFailed):
-        await make_seal("transit", given).unwrap(blob)
+        await create_seal("transit", given).unwrap(blob)
 
 
 async def test_the_token_is_renewed_until_the_server_refuses(transit_server, transit_key, given):
@@ -122,9 +122,9 @@ async def test_the_token_is_renewed_until_the_server_refuses(transit_server, tra
         if len(pauses) == 2:
             transit_server.ask("POST", "auth/token/revoke", {"token": token})
 
-    client = TransitClient(read_settings(Stanza("transit", {**given, "token": token})))
+    client = TransitClient(read_settings(SealStanza("transit", {**given, "token": token})))
     with capture_logs() as logs:
-        await Renewal(client, pause).run()
+        await TransitTokenRenewer(client, pause).run()
     assert pauses == [2400.0, 2400.0]
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("error", "token of the seal cannot be renewed any more")
@@ -135,7 +135,7 @@ async def test_the_token_is_renewed_until_the_server_refuses(transit_server, tra
 @pytest.mark.parametrize("wishes", [{"renewable": False, "ttl": "1h"}, {}])
 async def test_a_token_that_cannot_be_renewed_is_left_alone(transit_server, transit_key, given, wishes):
     token = transit_server.make_token(transit_key, **wishes) if wishes else transit_server.token
-    client = TransitClient(read_settings(Stanza("transit", {**given, "token": token})))
+    client = TransitClient(read_settings(SealStanza("transit", {**given, "token": token})))
     with capture_logs() as logs:
-        await Renewal(client, None).run()
+        await TransitTokenRenewer(client, None).run()
     assert [entry["log_level"] for entry in logs] == ["warning"]

@@ -3,8 +3,8 @@
 import pytest
 from structlog.testing import capture_logs
 
-from strongroom_node.seals.transit.client import CallRefused, TransitAnswer
-from strongroom_node.seals.transit.renewal import RETRY_SECONDS, Renewal, pause_seconds
+from strongroom_node.seals.transit.client import TransitRequestRejected, TransitResponse
+from strongroom_node.seals.transit.renewal import RETRY_SECONDS, TransitTokenRenewer, compute_renewal_delay
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 
@@ -13,7 +13,7 @@ from strongroom_storage.seal.errors import SealRefused, SealUnavailable
     [(3600, True, 2400), (60, True, 40), (1, True, 1), (0, True, None), (0, False, None), (3600, False, None)],
 )
 def test_renewal_comes_at_two_thirds(lease, is_renewable, seconds):
-    assert pause_seconds(lease, is_renewable=is_renewable) == seconds
+    assert compute_renewal_delay(lease, is_renewable=is_renewable) == seconds
 
 
 class Client:
@@ -28,7 +28,7 @@ class Client:
         answer = self.answers.pop(0)
         if isinstance(answer, Exception):
             raise answer
-        return TransitAnswer(auth=answer)
+        return TransitResponse(auth=answer)
 
 
 RENEWED = {"lease_duration": 30, "renewable": True}
@@ -42,7 +42,7 @@ async def run(*answers):
         pauses.append(seconds)
 
     with capture_logs() as logs:
-        await Renewal(client, pause).run()
+        await TransitTokenRenewer(client, pause).run()
     assert not client.answers
     assert {path for path, _ in client.asked} == {"auth/token/renew-self"}
     return pauses, [(entry["log_level"], entry["event"]) for entry in logs]
@@ -58,7 +58,9 @@ async def test_an_outage_is_told_once_and_so_is_its_end():
     ]
 
 
-@pytest.mark.parametrize("refusal", [SealRefused("permission denied"), CallRefused("400: lease is not renewable")])
+@pytest.mark.parametrize(
+    "refusal", [SealRefused("permission denied"), TransitRequestRejected("400: lease is not renewable")]
+)
 async def test_a_refusal_ends_it(refusal):
     assert (await run(refusal))[1] == [("warning", "token of the seal is not renewed")]
     assert (await run(RENEWED, refusal))[1] == [("error", "token of the seal cannot be renewed any more")]

@@ -5,7 +5,7 @@ import ssl
 import pytest
 import trustme
 
-from strongroom_node.seals.stanza import Stanza
+from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealConfigInvalid
 
@@ -13,7 +13,7 @@ GOOD = {"address": "https://vault.test:8200", "mount_path": "transit/", "key_nam
 
 
 def read(**changes):
-    return read_settings(Stanza("transit", {**GOOD, **changes}))
+    return read_settings(SealStanza("transit", {**GOOD, **changes}))
 
 
 def test_a_whole_stanza():
@@ -25,7 +25,7 @@ def test_a_whole_stanza():
     assert settings.tls.check_hostname
     assert settings.tls.minimum_version is ssl.TLSVersion.TLSv1_2
     assert "secret" not in repr(settings)
-    assert "secret" not in repr(Stanza("transit", GOOD))
+    assert "secret" not in repr(SealStanza("transit", GOOD))
 
 
 def test_a_plain_address_has_no_tls_and_names_are_quoted():
@@ -93,5 +93,5 @@ def test_tls_files_may_have_cr_line_endings(tmp_path):
     for name, blob in files.items():
         (tmp_path / name).write_bytes(blob.bytes().replace(b"\n", b"\r"))
     stanza = {"address": "https://127.0.0.1:1", "token": "t", "key_name": "k", "mount_path": "transit"}
-    settings = read_settings(Stanza("transit", stanza | {name: str(tmp_path / name) for name in files}))
+    settings = read_settings(SealStanza("transit", stanza | {name: str(tmp_path / name) for name in files}))
     assert len(settings.tls.get_ca_certs()) == 1

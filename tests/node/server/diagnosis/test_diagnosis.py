@@ -14,7 +14,7 @@ from support.server import free_port
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.server.diagnosis import diagnose
-from strongroom_node.server.diagnosis.machine import fault_of_owners, file_system_of
+from strongroom_node.server.diagnosis.machine import check_ownership, find_file_system_type
 from strongroom_node.server.membership import VOTER_FILE
 
 RENEWED_BY_ITSELF = "Start the server and unseal it: it asks for another one by itself."
@@ -148,9 +148,9 @@ def test_files_of_a_server_that_root_has_started_once_are_given_back(tmp_path):
     for name in ("journal/1.log", "lost+found/x", "store/data.mdb"):
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).touch()
-    assert fault_of_owners(tmp_path) is None
-    assert fault_of_owners(tmp_path, lambda path: path.name != "lost+found") is None
-    found = fault_of_owners(tmp_path, lambda path: path.name != "data.mdb")
+    assert check_ownership(tmp_path) is None
+    assert check_ownership(tmp_path, lambda path: path.name != "lost+found") is None
+    found = check_ownership(tmp_path, lambda path: path.name != "data.mdb")
     assert f"{tmp_path}/store/data.mdb cannot be read" in found.text
     assert found.repair.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
 
@@ -232,4 +232,4 @@ MOUNTS = """\
     ("path", "kind"), [("/opt/x", "ext4"), ("/var/lib", "xfs"), ("/var/lib data/raft", "nfs4"), ("/variable", "ext4")]
 )
 def test_the_file_system_of_a_folder_is_that_of_the_deepest_mount(path, kind):
-    assert file_system_of(Path(path), MOUNTS) == kind
+    assert find_file_system_type(Path(path), MOUNTS) == kind

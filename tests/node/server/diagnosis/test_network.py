@@ -5,12 +5,12 @@ import pytest
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
-from strongroom_node.server.diagnosis.network import look_at_addresses
+from strongroom_node.server.diagnosis.network import check_addresses
 
 
 @pytest.mark.parametrize("address", ["https://[::1", "https://one:port", "https://:8200", "https://0.0.0.0:8200"])
 def test_an_address_that_nobody_can_call_is_named(address):
-    (found,) = look_at_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
+    (found,) = check_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
     assert found.text == f"api_addr is {address}, which is no address that anybody can call"
 
 
@@ -24,7 +24,7 @@ def test_a_cluster_port_where_the_node_does_not_listen_is_named(cluster_addr, po
     config = ServerConfig(
         api_addr="https://one:8200", cluster_addr=cluster_addr, listeners=(listener,), storage=storage
     )
-    found = [finding.text for finding in look_at_addresses(config)]
+    found = [finding.text for finding in check_addresses(config)]
     if ports is None:
         assert found == []
     else:
@@ -46,6 +46,6 @@ def test_the_api_port_is_never_advised_as_the_cluster_port(cluster_address, repa
         listeners=(listener,),
         storage=StorageConfig("raft"),
     )
-    (finding,) = look_at_addresses(config)
+    (finding,) = check_addresses(config)
     assert "API" in finding.text
     assert finding.repair == repair
