@@ -1,13 +1,13 @@
-# Everything a developer or CI runs. `make help` is made from the comments behind two hash signs.
-# A target sets up what it needs; nothing has to be installed first but Python 3.11, make and a C compiler.
+# Everything that a developer or CI runs. `make help` prints the comments that follow two hash signs.
+# Each target sets up what it needs. The only prerequisites are Python 3.11, make and a C compiler.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# The first that is new enough and can make environments. The system's own comes first: distributions build it with profile-guided
-# optimisation, which version managers leave out by default, and a node then needs a sixth more processor time.
+# The first Python that is recent enough and has venv. The system's comes first: distributions build it with profile-guided
+# optimization, and without that a node needs a sixth more CPU time.
 PYTHON ?= $(shell for one in /usr/bin/python3.11 /usr/bin/python3 python3.11 python3; do \
   $$one -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && command -v $$one && break; done)
 VENV := .venv
@@ -23,26 +23,26 @@ DRILL_TESTS ?=
 
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
-# Where it is set, every server of a test would compile again what changed since the installation.
+# If this were set, every test server would recompile the modules that changed since the installation.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help
 help: ## Show this list
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^##@ / {printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-# --- Environment -------------------------------------------------------------------------------
+##@ Environment
 
-# Hashed sets, one after the other: what builds packages, so that nothing is built in isolation with unpinned tools; what a
-# server and the demo run on; and for developers the rest. The stamps make it happen once, and again when a lock or the
-# project file changes. Byte code is made here too, since some machines keep none of what they compile at each start.
+# Three hashed sets are installed in order: the build tools (so that nothing is built in isolation with unpinned tools), the
+# runtime and demo dependencies, and the development tools. The stamp files repeat this only when a lock file or
+# pyproject.toml changes. Bytecode is compiled here, because some machines do not cache it.
 INSTALL := $(BIN)/python -m pip install --require-hashes --no-build-isolation -r
-SHOW := awk '/^Collecting/ {printf " %s", $$2; fflush()} /^Installing/ {printf "\n  putting them in place"; fflush()} END {print ""}'
+SHOW := awk '/^Collecting/ {printf " %s", $$2; fflush()} /^Installing/ {printf "\n  installing"; fflush()} END {print ""}'
 
 $(RUNS): requirements/build.lock requirements/run.lock pyproject.toml
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed (set PYTHON=/path/to/python)" >&2; exit 1; }
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
 	  || { echo "$(PYTHON) is older than Python 3.11 (set PYTHON=/path/to/python)" >&2; exit 1; }
-	@echo "Preparing $(VENV) from the locked requirements (once); packages are named as they come"
+	@echo "Preparing $(VENV) from the locked requirements (once); this lists each package"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@printf '  to build:'; $(INSTALL) requirements/build.lock | $(SHOW)
 	@printf '  to run:'; $(INSTALL) requirements/run.lock | $(SHOW)
@@ -55,10 +55,10 @@ $(READY): $(RUNS) requirements/dev.lock
 	@touch $(READY)
 
 .PHONY: install
-install: $(READY) ## Make the environment in .venv (every other target does it when needed)
+install: $(READY) ## Create the environment in .venv (other targets do this when needed)
 
 .PHONY: lock
-lock: $(READY) ## Renew uv.lock and the hashed requirement files from pyproject.toml
+lock: $(READY) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	@test -x .cache/uv/bin/uv || { $(PYTHON) -m venv .cache/uv && .cache/uv/bin/pip install --quiet 'uv>=0.13.8'; }
 	.cache/uv/bin/uv lock --quiet $(ARGS)
 	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
@@ -67,36 +67,40 @@ lock: $(READY) ## Renew uv.lock and the hashed requirement files from pyproject.
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 
-# --- Running -----------------------------------------------------------------------------------
+##@ Running
 
 .PHONY: demo
-demo: $(RUNS) ## Three nodes: unseal, write, read, kill the leader under load; leaves them running
+demo: $(RUNS) ## Start three nodes, write and read, and kill the leader under load; leaves them running
 	@$(BIN)/python demo/demo.py $(ARGS)
 
 .PHONY: demo-postgresql
-demo-postgresql: $(RUNS) ## The same with a PostgreSQL that keeps everything, if one is installed
+demo-postgresql: $(RUNS) ## Run the demo on PostgreSQL storage, if PostgreSQL is installed
 	@$(BIN)/python demo/demo.py --postgresql $(ARGS)
 
 .PHONY: stop-demo
-stop-demo: ## Stop the servers that a demo left
+stop-demo: ## Stop the demo's servers
 	@if test -x $(BIN)/python; then $(BIN)/python demo/demo.py --stop; else echo "no demo server is running"; fi
 
 .PHONY: cluster
-cluster: $(RUNS) ## Three nodes that unseal themselves behind a load balancer, to play with (ARGS=--fresh)
+cluster: $(RUNS) ## Start three auto-unsealing nodes behind a load balancer (ARGS=--fresh)
 	@$(BIN)/python demo/cluster.py $(ARGS)
 
 .PHONY: stop-cluster
-stop-cluster: ## Stop the nodes that `make cluster` left; their data stays
+stop-cluster: ## Stop the nodes of `make cluster`, and keep their data
 	@if test -x $(BIN)/python; then $(BIN)/python demo/cluster.py --stop; else echo "no cluster is running"; fi
 
 .PHONY: dev
-dev: $(RUNS) ## One unsealed dev server on 127.0.0.1:8200 (in memory, root token "root")
+dev: $(RUNS) ## Start an in-memory dev server on 127.0.0.1:8200, with the root token "root"
 	@exec $(BIN)/strongroom server -dev -dev-root-token-id=root -dev-listen-address=127.0.0.1:8200 $(ARGS)
 
-# --- Tests -------------------------------------------------------------------------------------
+##@ Tests
+
+.PHONY: quick
+quick: $(READY) ## Run the in-process tests (about a minute on two cores)
+	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) $(TESTS)
 
 .PHONY: test
-test: $(READY) ## Unit, property and client tests, some eight minutes on two cores
+test: $(READY) ## Run the unit, property and integration tests (about twelve minutes on two cores)
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
 # What depends on the interpreter's build: system calls, TLS, processes, the event loop; and one cluster of real nodes.
@@ -111,17 +115,20 @@ test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda
 	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
 	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
 
+##@ Compatibility and installation
+
 .PHONY: try-install
-try-install: $(READY) ## Install a built package and a repository's address elsewhere, and do what the README says
+try-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py
 
 .PHONY: tutorials
 tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py
 
+# The scenarios mostly wait for TTLs to expire, so they run on more workers than there are cores.
 .PHONY: conformance
-conformance: $(READY) ## Replay the recorded answers (needs ../shared/conformance, or SHARED=folder)
-	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
+conformance: $(READY) ## Replay the recorded responses (needs ../shared/conformance, or SHARED=directory)
+	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
 .PHONY: interop
 interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vault, Kubernetes, databases (needs micromamba)
@@ -151,7 +158,7 @@ acme-clients: $(READY) ## Build certbot, lego, acme-client and instant-acme, and
 READERS := .cache/pki-readers
 
 .PHONY: pki-full
-pki-full: $(READY) ## The authority's tests at full numbers, with zlint and pkilint (needs Go; some minutes)
+pki-full: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (needs Go; several minutes)
 	@mkdir -p $(READERS)
 	@cd tests/compat/pki_lint && go build -o "$(CURDIR)/$(READERS)/lint" .
 	@test -x $(READERS)/pkilint/bin/lint_crl || { $(PYTHON) -m venv $(READERS)/pkilint && $(READERS)/pkilint/bin/pip install --quiet pkilint; }
@@ -161,7 +168,7 @@ pki-full: $(READY) ## The authority's tests at full numbers, with zlint and pkil
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
 
 .PHONY: database-full
-database-full: $(READY) ## Engine `database` at full numbers: 1,000 rotations, 200 cut off, 500 kills and stops (two hours)
+database-full: $(READY) ## Run the database engine's tests at full scale: rotations, interruptions and kills (two hours)
 	@STRONGROOM_ROUNDS=200 $(BIN)/pytest --timeout 7200 -k take_turns $(ARGS) tests/node/engines/database/test_static_roles.py
 	@STRONGROOM_ROUNDS=17 $(BIN)/pytest --timeout 7200 -k cut_off $(ARGS) tests/node/engines/database/test_root.py
 	@PYTHONPATH=tests $(BIN)/python -m drills kill-maker --times 500
@@ -175,11 +182,13 @@ ui-full: $(READY) ## The same with larger counts
 	@STRONGROOM_UI_FULL=1 $(BIN)/pytest -m slow -rs $(ARGS) tests/ui
 
 .PHONY: promises
-promises: $(READY) ## What earlier releases offered and stored, tried on this build (needs ../shared/promises, or SHARED=folder)
+promises: $(READY) ## Check the interfaces and stored data of earlier releases (needs ../shared/promises, or SHARED=directory)
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"
 
+##@ Faults and simulations
+
 .PHONY: faults
-faults: $(READY) ## One node: processes killed under load, torn and flipped journals
+faults: $(READY) ## Test killed processes, full disks and corrupt journals
 	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults
 
 .PHONY: drill
@@ -191,47 +200,49 @@ drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on
 	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
 
 .PHONY: deploy-check
-deploy-check: $(READY) ## Files in deploy/ before real clusters: rolling restarts behind balancers, alerts that come and go
+deploy-check: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks
 	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
 
 .PHONY: image-check
-image-check: $(READY) ## Build the image and run the pods of Vault's chart in it: CHART=folder (needs root, buildah, debootstrap, helm)
+image-check: $(READY) ## Build the image and run the pods of Vault's chart in it: CHART=directory (needs root, buildah, debootstrap, helm)
 	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py
 
 .PHONY: sim
-sim: $(READY) ## Play seeded schedules of a raft cluster: ARGS="--seeds 20000 --start 0"
+sim: $(READY) ## Simulate a Raft cluster with seeded schedules: ARGS="--seeds 20000 --start 0"
 	@PYTHONPATH=tests $(BIN)/python -m sim --seeds 2000 --jobs 2 $(ARGS)
 
 .PHONY: sim-links
-sim-links: $(READY) ## Play clusters of 3 to 9 nodes over links of 1 to 100 ms, for docs/size.md
+sim-links: $(READY) ## Simulate clusters of 3 to 9 nodes over links of 1 to 100 ms, for docs/size.md
 	@PYTHONPATH=tests $(BIN)/python -m sim.links --seconds 10 $(ARGS)
 
 .PHONY: sim-credentials
-sim-credentials: $(READY) ## Kill and stop nodes while they make accounts elsewhere: ARGS="--seeds 3000 --start 0"
+sim-credentials: $(READY) ## Kill and pause nodes while they create credentials: ARGS="--seeds 3000 --start 0"
 	@PYTHONPATH=tests $(BIN)/python -m sim.credentials $(ARGS)
 
 .PHONY: sim-database
-sim-database: $(READY) ## Play days of accounts in a real PostgreSQL and a stand-in for AWS: ARGS="--seeds 10 --steps 5000"
+sim-database: $(READY) ## Simulate days of credentials in a real PostgreSQL and a fake AWS: ARGS="--seeds 10 --steps 5000"
 	@PYTHONPATH=tests $(BIN)/python -m sim.database_day $(ARGS)
 
 .PHONY: answers
-answers: $(READY) ## Do caches change an answer? A million comparisons after random changes (half an hour)
+answers: $(READY) ## Check that caches never change a response: a million comparisons (half an hour)
 	@STRONGROOM_ANSWERS=1000000 $(BIN)/pytest --timeout 7200 -m "slow or not slow" $(ARGS) tests/node/core/test_cache_consistency.py
 
 .PHONY: fuzz
-fuzz: $(READY) ## Bad input: fuzzers and a schemathesis run over our own OpenAPI
+fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
 	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_schemathesis.py tests/fuzz
+
+##@ Benchmarks
 
 BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
 .PHONY: bench
-bench: $(READY) ## Single parts, then one node, three, and database users beside OpenBao; at most eight minutes
+bench: $(READY) ## Run the microbenchmarks and the comparison with OpenBao (at most eight minutes)
 	@test -n "$(ARGS)" || $(BENCH) micro
 	@$(BENCH) compare $(ARGS)
 	@test -n "$(ARGS)" || $(BENCH) databases --users 50 --leases 100
 
 .PHONY: bench-full
-bench-full: $(READY) ## Every situation, a million of everything, failovers; at most an hour
+bench-full: $(READY) ## Run every benchmark, with a million records of each kind (at most an hour)
 	@$(BENCH) micro
 	@$(BENCH) compare --plan full
 	@$(BENCH) storm
@@ -242,15 +253,15 @@ bench-full: $(READY) ## Every situation, a million of everything, failovers; at 
 	@$(BENCH) databases
 
 .PHONY: bench-check
-bench-check: $(READY) ## Does a request cost more than it did? Ratios beside OpenBao, against the committed result
+bench-check: $(READY) ## Fail if a request costs much more than in the committed result
 	@$(BENCH) check
 
 .PHONY: bench-diff
-bench-diff: $(READY) ## Two results beside each other: ARGS="OLD.json NEW.json", or the newest two
+bench-diff: $(READY) ## Compare two results: ARGS="OLD.json NEW.json"; by default the latest two
 	@$(BENCH) diff $(ARGS)
 
 .PHONY: bench-report
-bench-report: $(READY) ## Make docs/performance.md, its plots and run/performance.html of the newest results
+bench-report: $(READY) ## Generate docs/performance.md and run/performance.html from the current results
 	@$(BENCH) report
 
 .PHONY: profile
@@ -258,14 +269,14 @@ profile: $(READY) ## Flame graph and cost of each step: W="kv-read encrypt"
 	@$(BENCH) profile $(W) $(ARGS)
 
 .PHONY: instructions
-instructions: $(READY) ## What a request costs in instructions, which other load does not change: W="kv-read encrypt"
+instructions: $(READY) ## Count the instructions per request, which other load does not affect: W="kv-read encrypt"
 	@$(BENCH) instructions $(W) $(ARGS)
 
 .PHONY: soak
-soak: $(READY) ## Mixed load for long, judged for flatness: ARGS="--minutes 30"
+soak: $(READY) ## Check for growth under a long mixed load: ARGS="--minutes 30"
 	@$(BENCH) soak $(ARGS)
 
-# --- Checks ------------------------------------------------------------------------------------
+##@ Checks
 
 .PHONY: check
 check: lint types imports spelling tidy ## Format, lint, types, import rules, spelling, tidy test
@@ -285,7 +296,7 @@ lint: $(READY) ## Format and lint rules, without changing anything
 	@$(BIN)/ruff check .
 
 .PHONY: types
-types: $(READY) ## mypy --strict over the three packages
+types: $(READY) ## Run mypy --strict on the source
 	@$(BIN)/mypy
 
 .PHONY: imports
@@ -297,11 +308,11 @@ spelling: $(READY) ## codespell over code and documents
 	@$(BIN)/codespell
 
 .PHONY: tidy
-tidy: $(READY) ## File sizes, leftovers, mirror of tests, wheel content
+tidy: $(READY) ## Check sizes, vocabulary, links and the wheel's content
 	@$(BIN)/pytest -m "not slow" tests/packaging
 
 .PHONY: ci
-ci: ## What CI runs; nothing else
+ci: ## Run everything that CI runs
 	@.ci/run
 
 .PHONY: clean

@@ -10,6 +10,7 @@ from support.debian import PROGRAMS, fetch
 from support.freeradius import RADIUSServer, running_freeradius
 from support.mariadb import MariaDB, running_mariadb
 from support.postgres import Postgres, running_postgres
+from support.process_tracker import ProcessTracker
 from support.server import Server, running_dev
 from support.slapd import Directory, running_slapd
 
@@ -17,15 +18,34 @@ pytest.register_assert_rewrite("support.client_suite")
 
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("quick", settings.get_profile("default"), max_examples=10)
 settings.load_profile("default")
+
+SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "mariadb"})
 
 
 # Servers of tests are one process each, but for those that are about workers (`support.working`).
 os.environ["VAULT_WORKERS"] = "0"
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(ProcessTracker(config))
+    if config.option.quick:
+        settings.load_profile("quick")
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests that install programs from conda-forge, unless `-m` names their marker."""
+    """Mark the tests that use a shared server. Deselect those that need conda-forge, unless `-m` names their marker."""
+    for item in items:
+        if not SERVER_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+            item.add_marker("integration")
     if "interop" not in config.option.markexpr:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("interop")])
         items[:] = [item for item in items if not item.get_closest_marker("interop")]
