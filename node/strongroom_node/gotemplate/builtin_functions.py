@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.formatting import format_printable, format_value, sprint, sprintf
+from strongroom_node.gotemplate.limits import replace_matches
 from strongroom_node.gotemplate.signatures import Function, shallow
 from strongroom_node.gotemplate.values import (
     AnyMap,
@@ -23,11 +24,10 @@ from strongroom_node.gotemplate.values import (
     to_bytes,
 )
 
-_HTML_ESCAPES: Final = str.maketrans(
-    {"\0": "\ufffd", '"': "&#34;", "'": "&#39;", "&": "&amp;", "<": "&lt;", ">": "&gt;"}
-)
+_HTML_ESCAPES: Final = {"\0": "\ufffd", '"': "&#34;", "'": "&#39;", "&": "&amp;", "<": "&lt;", ">": "&gt;"}
+_HTML_SPECIAL: Final = re.compile(f"[{''.join(_HTML_ESCAPES)}]")
 _JS_SPECIAL: Final = re.compile(r"""[\\'"<>&=]|[^ -\x7f]""")
-_URL_SPECIAL: Final = re.compile(rb"[^A-Za-z0-9_.~-]")
+_URL_SPECIAL: Final = re.compile(r"[^A-Za-z0-9_.~-]")
 
 
 @shallow
@@ -64,9 +64,10 @@ def _check_index(index: Any, length: int) -> int:
         index = convert_number(index)
     if not is_integer(index):
         raise FunctionError(f"cannot index slice/array with {'nil' if index is None else f'type {name_type(index)}'}")
-    if not 0 <= index <= length:
-        raise FunctionError("index out of range: {}", index)
-    return int(index)
+    position: int = index
+    if not 0 <= position <= length:
+        raise FunctionError("index out of range: {}", position)
+    return position
 
 
 def _index_map(mapping: dict[Any, Any], key: Any) -> Any:
@@ -188,7 +189,7 @@ def _print_arguments(values: tuple[Any, ...]) -> str:
 
 
 def _escape_html(*values: Any) -> str:
-    return _print_arguments(values).translate(_HTML_ESCAPES)
+    return replace_matches(_HTML_SPECIAL, lambda match: _HTML_ESCAPES[match[0]], _print_arguments(values))
 
 
 def _escape_js(*values: Any) -> str:
@@ -199,12 +200,14 @@ def _escape_js(*values: Any) -> str:
         is_safe = not character.isascii() and (character.isprintable() or is_invalid_byte(character))
         return character if is_safe else f"\\u{ord(character):04X}"
 
-    return _JS_SPECIAL.sub(escape, _print_arguments(values))
+    return replace_matches(_JS_SPECIAL, escape, _print_arguments(values))
 
 
 def _escape_query(*values: Any) -> str:
-    raw = to_bytes(_print_arguments(values))
-    return _URL_SPECIAL.sub(lambda match: b"+" if match[0] == b" " else b"%%%02X" % match[0][0], raw).decode()
+    def escape(match: re.Match[str]) -> str:
+        return "+" if match[0] == " " else "%" + to_bytes(match[0]).hex("%").upper()
+
+    return replace_matches(_URL_SPECIAL, escape, _print_arguments(values))
 
 
 BUILTINS: Final[dict[str, Function]] = {

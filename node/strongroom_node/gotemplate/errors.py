@@ -1,7 +1,7 @@
 """The errors of templates. No message contains a value that the template computed, because it may be a secret."""
 
 from collections.abc import Collection, Hashable
-from typing import Final
+from typing import Final, NamedTuple
 
 REDACTED: Final = "[redacted]"
 
@@ -20,6 +20,13 @@ class TemplateError(ValueError):
         super().__init__(f"template: {name}:{self.line}:{self.column}: {message}")
 
 
+class Excerpt(NamedTuple):
+    """A part of an argument, for a FunctionError. It is shown only if the whole argument may be."""
+
+    whole: object
+    part: object
+
+
 class FunctionError(Exception):
     """A function rejects its arguments. Each `{}` in the message stands for one of the values.
 
@@ -31,7 +38,11 @@ class FunctionError(Exception):
         self._values = values
 
     def format_message(self, literals: Collection[object]) -> str:
-        """Return the message, with every value redacted that is not one of these literals."""
+        """Return the message, with every value redacted that is not one of these literals.
+
+        Values are compared by identity, so that the message does not reveal whether a secret equals a literal.
+        """
         *parts, last = str(self).split("{}", len(self._values))
-        shown = (value if value in literals else REDACTED for value in self._values)
+        excerpts = (value if isinstance(value, Excerpt) else Excerpt(value, value) for value in self._values)
+        shown = (part if any(whole is literal for literal in literals) else REDACTED for whole, part in excerpts)
         return "".join(f"{part}{value}" for part, value in zip(parts, shown, strict=True)) + last

@@ -310,11 +310,12 @@ class Evaluator:
                 return arguments[-1]
         if call.piped:
             arguments.append(convert_argument(call.piped[0], next(go_types)))
-        self._node = node
+        last_argument = self._node
         try:
             return function(*arguments) if is_shallow else self._call_metered(function, arguments)
         except FunctionError as error:
-            if self._node is node:  # otherwise it failed inside a template that the function rendered
+            if self._node is last_argument:  # otherwise it failed inside a template that the function rendered
+                self._node = node
                 error.args = (f"error calling {name}: {error}",)
             raise
 

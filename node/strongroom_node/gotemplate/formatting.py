@@ -246,7 +246,7 @@ def _format_float(number: float, spec: _Spec) -> str | None:
         return spec.pad(sign + "NaN" if math.isnan(number) else (sign or "+") + "Inf", allow_zeros=False)
     alternate = "#" if "#" in spec.flags and spec.verb != "v" else ""
     if spec.precision is None and spec.verb in "vgG" and not alternate:
-        digits = format_float(abs(number), range(-4, 21 if spec.verb == "v" and not spec.is_go_syntax else 6))
+        digits = format_float(abs(number))
         digits = digits.upper() if spec.verb == "G" else digits
     else:
         precision = 6 if spec.precision is None else spec.precision

@@ -109,7 +109,7 @@ class _Lexer:
         )
         self._open = re.compile(rf"{re.escape(syntax.left_delimiter)}(?P<trim>-{space})?(?P<comment>{padding}/\*)?")
         self._close = re.compile(close)
-        self._comment_close = re.compile(r"\s*?" + close) if syntax.is_lenient else self._close
+        self._comment_close = re.compile(rf"\*/\s*?{close}" if syntax.is_lenient else rf"\*/{close}")
         self._space = re.compile(rf"(?:(?!{space}-{re.escape(syntax.right_delimiter)}){space})*")
 
     def scan(self) -> Iterator[Token]:
@@ -131,7 +131,8 @@ class _Lexer:
         end = self._source.find("*/", start)
         if end < 0:
             raise _InvalidToken("unclosed comment", start)
-        closing = self._comment_close.match(self._source, end + 2)
+        find_closing = self._comment_close.search if self._syntax.is_lenient else self._comment_close.match
+        closing = find_closing(self._source, end)
         if closing is None:
             raise _InvalidToken("comment ends before closing delimiter", start)
         return closing.end()

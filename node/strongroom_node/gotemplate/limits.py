@@ -1,5 +1,8 @@
 """The limits that bound the time and memory of one template."""
 
+import re
+from collections.abc import Callable
+from io import StringIO
 from typing import Final
 
 from strongroom_node.gotemplate.errors import FunctionError
@@ -51,6 +54,17 @@ def check_size(size_bytes: int) -> None:
 def check_items(count: int) -> None:
     """Raise FunctionError if a list of this many items is too large."""
     check_size(count * _ITEM_BYTES)
+
+
+def replace_matches(pattern: re.Pattern[str], replace: Callable[[re.Match[str]], str], text: str) -> str:
+    """Do what `pattern.sub` does, but raise FunctionError as soon as the result is too large."""
+    result, offset = StringIO(newline=""), 0
+    for count, match in enumerate(pattern.finditer(text)):
+        check_items(count)
+        result.write(text[offset : match.start()] + replace(match))
+        check_size(result.tell())
+        offset = match.end()
+    return result.getvalue() + text[offset:] if offset else text
 
 
 def measure(value: object) -> int:

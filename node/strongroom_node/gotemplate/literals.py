@@ -4,6 +4,7 @@ import math
 import re
 from typing import Final
 
+from strongroom_node.gotemplate.limits import replace_matches
 from strongroom_node.gotemplate.values import INT_MIN, UINT_MAX, from_bytes, is_invalid_byte, to_bytes
 
 _ESCAPED: Final = dict(zip("abfnrtv\\", "\a\b\f\n\r\t\v\\", strict=True))
@@ -49,7 +50,7 @@ def quote(text: str, mark: str = '"', *, ascii_only: bool = False) -> str:
             return character
         return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
-    return mark + _NOT_PLAIN.sub(escape, text) + mark
+    return mark + replace_matches(_NOT_PLAIN, escape, text) + mark
 
 
 def parse_character(literal: str) -> int:
@@ -99,7 +100,7 @@ def split_digits(number: float) -> tuple[str, int]:
     return digits.rstrip("0"), int(exponent or 0) + len(digits) - len(fraction) - 1
 
 
-def format_float(number: float, exponents: range = range(-4, 21)) -> str:
+def format_float(number: float, exponents: range = range(-4, 6)) -> str:
     """Format a finite float with its shortest digits, in scientific notation unless its exponent is in the range."""
     digits, exponent = split_digits(number)
     sign = "-" if math.copysign(1, number) < 0 else ""

@@ -6,7 +6,7 @@ value. `*rest` makes a function variadic.
 
 import inspect
 from collections.abc import Callable
-from functools import cache
+from functools import lru_cache
 from typing import Any, Final, NamedTuple, TypeVar
 
 from strongroom_node.gotemplate.errors import FunctionError
@@ -65,7 +65,7 @@ def read_signature(function: Function) -> Signature:
     return _read_annotations(function, skip=0)
 
 
-@cache
+@lru_cache(maxsize=512)  # more than the agent has functions; bounded, because a caller may create closures
 def _read_annotations(function: Function, skip: int) -> Signature:
     fixed, variadic = [], ""
     for parameter in list(inspect.signature(function).parameters.values())[skip:]:

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from strongroom_node.gotemplate.errors import FunctionError
+from strongroom_node.gotemplate.limits import replace_matches
 from strongroom_node.gotemplate.values import Int64, Struct
 
 RFC3339: Final = "2006-01-02T15:04:05Z07:00"
@@ -50,7 +51,7 @@ class Time(Struct):
                 return "Z" if element[0] == "Z" else "+00" + element[3:]
             return elements[element]
 
-        return _ELEMENT.sub(format_element, layout)
+        return replace_matches(_ELEMENT, format_element, layout)
 
     def _to_string(self) -> str:
         return self.format("2006-01-02 15:04:05.999999999 -0700 MST")

@@ -1,19 +1,20 @@
-"""The functions of username templates: a subset of Go's built-in template functions, and OpenBao's own.
+"""The functions of username templates: OpenBao's own, and stricter versions of three that Go has built in.
 
 Lengths are in bytes, as in Go and in the limits of external systems. A multibyte character is never split.
 """
 
 import base64
 import hashlib
-import operator
 import re
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
+from strongroom_node import gotemplate
+from strongroom_node.gotemplate.formatting import format_value, sprint
+from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.times import Time
 from strongroom_node.sdk.globs import matches_any
 
 Value = str | int | bool
@@ -87,25 +88,15 @@ def _generate_uuid(given: Given) -> str:
     return str(UUID(bytes=hashlib.sha256(given.random(22).encode()).digest()[:16], version=4))
 
 
-# Go's time layouts are written in terms of one reference time: January 2, 2006, 15:04:05.
-_TIME_PARTS: Final = {
-    "2006": "%Y", "January": "%B", "Monday": "%A", "-07:00": "+00:00", "Z07:00": "Z", "-0700": "+0000", "Jan": "%b",
-    "Mon": "%a", "MST": "UTC", "01": "%m", "02": "%d", "15": "%H", "03": "%I", "04": "%M", "05": "%S", "06": "%y",
-    "PM": "%p",
-}  # fmt: skip
-_TIME_PART: Final = re.compile("|".join(map(re.escape, _TIME_PARTS)))
-
-
 def _format_timestamp(given: Given, layout: str) -> str:
-    moment = time.gmtime(given.now)
-    return _TIME_PART.sub(lambda part: time.strftime(_TIME_PARTS[part[0]], moment), layout)
+    return Time(round(given.now * 1e6) * 1000).format(layout)
 
 
 _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
 
 
 def _printf(_given: Given, arguments: Sequence[Value]) -> str:
-    """Format Go's `%s`, `%v`, `%d` and `%%` verbs. Widths have the same syntax in Python."""
+    """Format `%s`, `%v`, `%d` and `%%`. A mistake is an error; Go would write a note about it into the username."""
     left = list(arguments[1:])
 
     def written(verb: re.Match[str]) -> str:
@@ -126,36 +117,8 @@ def _printf(_given: Given, arguments: Sequence[Value]) -> str:
     return str(_check_length(made))
 
 
-def _make_equality_function(name: str, decide: Callable[[Value, Sequence[Value]], bool]) -> Function:
-    def call(_given: Given, arguments: Sequence[Value]) -> bool:
-        if len(arguments) < 2 or len(set(map(type, arguments))) > 1:
-            raise TemplateInvalid(f"{name} of the username template compares two values of one kind")
-        return decide(arguments[0], arguments[1:])
-
-    return call
-
-
-def _make_ordering_function(name: str, compare: Callable[[Any, Any], bool]) -> Function:
-    def call(_given: Given, arguments: Sequence[Value]) -> bool:
-        if tuple(map(type, arguments)) not in {(str, str), (int, int)}:
-            raise TemplateInvalid(f"{name} of the username template compares two texts or two numbers")
-        return compare(*arguments)
-
-    return call
-
-
-def format_value(value: Value) -> str:
-    """Format a value as Go prints it."""
-    return str(value).lower() if isinstance(value, bool) else str(value)
-
-
 def _print(_given: Given, arguments: Sequence[Value]) -> Value:
-    """Concatenate like Go's `fmt.Sprint`, which puts a space only between two values that are not strings."""
-    parts = [
-        ("" if isinstance(before, str) or isinstance(value, str) else " ") + format_value(value)
-        for before, value in pairwise(("", *arguments))
-    ]
-    return _check_length("".join(parts))
+    return _check_length(sprint(*arguments))
 
 
 def _slice(_given: Given, arguments: Sequence[Value]) -> str:
@@ -168,21 +131,29 @@ def _slice(_given: Given, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
-def _negate_value(_given: Given, arguments: Sequence[Value]) -> bool:
-    if len(arguments) != 1:
-        raise TemplateInvalid("not of the username template takes one value")
-    return not arguments[0]
+def _bind(function: Function, given: Given) -> gotemplate.Function:
+    @shallow  # these functions limit the length of their results themselves
+    def call(*arguments: Value) -> Value:
+        return function(given, arguments)
+
+    return call
 
 
+def bind_functions(given: Given) -> dict[str, gotemplate.Function]:
+    """Return the functions for one evaluation."""
+    return {**_BUILTINS, **{name: _bind(function, given) for name, function in FUNCTIONS.items()}}
+
+
+_BUILTINS: Final[dict[str, gotemplate.Function]] = {
+    **gotemplate.BUILTINS,
+    # Go rejects these numbers of arguments, but earlier releases stored such templates.
+    "ne": lambda left, right, *_ignored: gotemplate.BUILTINS["ne"](left, right),
+    **dict.fromkeys(("and", "or"), lambda *values: bool(values) and values[-1]),
+}
 FUNCTIONS: Final[dict[str, Function]] = {
     "printf": _printf,
-    "eq": _make_equality_function("eq", lambda first, others: first in others),
-    "ne": _make_equality_function("ne", lambda first, others: first != others[0]),
-    **{name: _make_ordering_function(name, getattr(operator, name)) for name in ("lt", "le", "gt", "ge")},
     "print": _print,
     "slice": _slice,
-    "not": _negate_value,
-    "len": _make_typed_function("len", lambda text: len(text.encode()), str),
     "random": _make_typed_function("random", _generate_random, int, gets_given=True),
     "truncate": _make_typed_function("truncate", _truncate, int, str),
     "truncate_sha256": _make_typed_function("truncate_sha256", _truncate_sha256, int, str),
@@ -204,3 +175,4 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "uuid": _make_typed_function("uuid", _generate_uuid, gets_given=True),
     "glob": _make_typed_function("glob", lambda pattern, text: matches_any(text, (pattern,)), str, str),
 }
+FUNCTION_NAMES: Final = frozenset({*_BUILTINS, *FUNCTIONS})

@@ -2,7 +2,8 @@ import ipaddress
 
 import pytest
 
-from strongroom_node.config.addresses import AddressInvalid, expand_template, local_addresses, split_address
+from strongroom_node.config.address_templates import list_local_addresses
+from strongroom_node.config.addresses import AddressInvalid, expand_template, split_address
 
 CARDS = {"lo": "127.0.0.1", "eth0": "10.1.2.3", "eth1": "8.8.4.4"}
 
@@ -42,5 +43,5 @@ def test_templates():
 
 
 def test_local_addresses_are_addresses():
-    for address in local_addresses().values():
+    for address in list_local_addresses().values():
         ipaddress.ip_address(address)

@@ -286,7 +286,7 @@ def test_unreadable_files_are_named(tmp_path):
         ('listener "quic" {}', 'f0.hcl:1:1: unsupported listener type "quic"; there are tcp and unix'),
         ("listener = 5", "f0.hcl:1:12: listener must be a block"),
         ('listener "tcp" { tls_disable = 1 address = "a:b" }', 'f0.hcl:1:1: "a:b" is no address to listen on'),
-        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" finds no address'),
+        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" finds no address: function "GetMood" not defined'),
         ('storage "raft" { path = "x" performance_multiplier = 11 }', "f0.hcl:1:1: performance_multiplier must be from 0 to 10"),
         ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": there are all, userpass, ldap and approle'),
         (BASE + 'max_lease_ttl = "1h" default_lease_ttl = "2h"', "f0.hcl:4:22: default_lease_ttl is longer than max_lease_ttl"),

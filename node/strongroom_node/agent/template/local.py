@@ -8,7 +8,8 @@ import time
 from pathlib import Path
 from typing import IO, Final
 
-from strongroom_node.agent.template.dependencies import FileContents, HostAddress, LocalDependency, PluginOutput
+from strongroom_node.agent.template.dependencies import FileContents, LocalDependency, PluginOutput
+from strongroom_node.config.address_templates import render_address
 from strongroom_node.gotemplate.limits import OUTPUT_BYTES_MAX
 from strongroom_node.gotemplate.values import from_bytes
 
@@ -29,7 +30,7 @@ def load_local(dependency: LocalDependency, timeout_seconds: float = PLUGIN_TIME
             return from_bytes(_read_file(dependency))
         if isinstance(dependency, PluginOutput):
             return from_bytes(_run_plugin(dependency, timeout_seconds)).strip()
-        return _resolve_address(dependency)
+        return render_address("{{ " + dependency.expression + " }}", must_exist=False)
     except OSError as error:
         raise LocalError(f"{dependency}: {error.strerror}") from None
     except subprocess.TimeoutExpired:
@@ -84,9 +85,3 @@ def _read_until(stream: IO[bytes], deadline: float) -> bytes:
             output += chunk
             _check_size(output)
     raise subprocess.TimeoutExpired("", 0)
-
-
-def _resolve_address(address: HostAddress) -> str:
-    from strongroom_node.config.addresses import expand_template  # noqa: PLC0415 - rarely needed
-
-    return expand_template("{{ " + address.expression + " }}")

@@ -4,10 +4,14 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, MissingKey, TemplateError, parse
+from strongroom_node.gotemplate.values import StringMap
 from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, boolean, element
 
 FILTER_CHARACTERS_MAX: Final = 8192
 DEPTH_MAX: Final = 32
+_STEPS_MAX: Final = 10_000
+"""Enough for a filter of the maximum length that consists of fields. Every login renders the template."""
 
 _SETS: Final = {"&": 0xA0, "|": 0xA1}
 _NOT: Final = 0xA2
@@ -33,15 +37,23 @@ def escape(value: str) -> str:
 
 
 def fill(template: str, values: Mapping[str, str]) -> str:
-    """Replace each `{{.Name}}` in a template with its escaped value. Raises FilterInvalid for any other action."""
+    """Render a Go template whose fields are these values, escaped. Raises FilterInvalid."""
+    fields = StringMap({name: escape(value) for name, value in values.items()})
+    try:
+        try:
+            tree = parse(template, BUILTINS)
+        except TemplateError:
+            return _fill_released_syntax(template, fields)
+        return Evaluator(tree, BUILTINS, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
+    except (TemplateError, KeyError) as error:
+        raise FilterInvalid(
+            f"the template of a search filter is invalid; it may use {', '.join(values)} only"
+        ) from error
 
-    def value(action: re.Match[str]) -> str:
-        name = action[1].strip("- \t\r\n").removeprefix(".")
-        if name not in values:
-            raise FilterInvalid(f"a template of a search filter may use {', '.join(values)} only")
-        return escape(values[name])
 
-    return _ACTION.sub(value, template)
+def _fill_released_syntax(template: str, fields: Mapping[str, str]) -> str:
+    """Fill a stored filter that Go rejects but earlier releases accepted: `{{Username}}`, or a stray `{{`."""
+    return _ACTION.sub(lambda action: fields[action[1].strip("- \t\r\n").removeprefix(".")], template)
 
 
 def encode(text: str) -> bytes:

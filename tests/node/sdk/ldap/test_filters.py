@@ -74,9 +74,18 @@ def test_no_name_says_anything_but_itself(name):
 def test_templates():
     values = {"UserDN": "cn=a,dc=b", "Username": "a*)(cn=*"}
     assert fill("({{.UserDN}}|{{- .Username -}})", values) == "(cn\\3da\\2cdc\\3db|a\\2a\\29\\28cn\\3d\\2a)"
-    for wrong in ("({{.Password}})", "({{if .Username}}x{{end}})", "({{printf .Username}})"):
+    for wrong in ("({{.Password}})", "({{if .Username}}x)", "({{upper .Username}})", "{{range 100000}}{{end}}"):
         with pytest.raises(FilterInvalid, match="may use UserDN, Username only"):
             fill(wrong, values)
+
+
+def test_a_template_may_branch_as_in_vault():
+    template = '{{ if eq .Username "root" }}(uid=0){{ else }}(cn= {{- printf "%s*" .Username }}){{ end }}'
+    assert [fill(template, {"Username": name}) for name in ("root", "a)%s")] == ["(uid=0)", "(cn=a\\29\\25s*)"]
+
+
+def test_filters_that_go_rejects_still_work_if_a_release_accepted_them():
+    assert fill("(|(a={{Username}})(b={{-.Username-}})(c={{))", {"Username": "*"}) == "(|(a=\\2a)(b=\\2a)(c={{))"
 
 
 @pytest.mark.parametrize("text", ["{{" + " " * 100_000, "{{a" * 100_000])

@@ -1,0 +1,61 @@
+"""Templates that stand for an address of this host, with three functions of HashiCorp's go-sockaddr."""
+
+import fcntl
+import ipaddress
+import socket
+import struct
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
+
+Interfaces = Callable[[], Mapping[str, str]]
+
+_SIOCGIFADDR: Final = 0x8915
+
+
+def list_local_addresses() -> dict[str, str]:
+    """Return the IPv4 address of every network interface that has one, by interface name."""
+    addresses: dict[str, str] = {}
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        for _, name in socket.if_nameindex():
+            try:
+                response = fcntl.ioctl(probe.fileno(), _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
+            except OSError:
+                continue
+            addresses[name] = socket.inet_ntoa(response[20:24])
+    return addresses
+
+
+def render_address(template: str, interfaces: Interfaces = list_local_addresses, *, must_exist: bool) -> str:
+    """Render a template. An address that this host lacks is "", unless it must exist. Raises TemplateError."""
+
+    def take_first(addresses: Iterable[str]) -> str:
+        address = next(iter(addresses), "")
+        if must_exist and not address:
+            raise FunctionError("no interface has such an address")
+        return address
+
+    def find_private(*_ignored: str) -> str:
+        return take_first(each for each in interfaces().values() if _is_private(each))
+
+    def find_public(*_ignored: str) -> str:
+        return take_first(each for each in interfaces().values() if _is_private(each) is False)
+
+    def find_by_interface(name: str) -> str:
+        return take_first(address for interface, address in interfaces().items() if interface == name)
+
+    functions: dict[str, Function] = {
+        **BUILTINS,
+        "GetPrivateIP": find_private,
+        "GetPublicIP": find_public,
+        "GetInterfaceIP": find_by_interface,
+    }
+    tree = parse(template, functions, syntax=Syntax(is_lenient=True))
+    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render()
+
+
+def _is_private(address: str) -> bool | None:
+    """Return whether an address is private, or None for loopback and link-local ones, which are not public either."""
+    parsed = ipaddress.ip_address(address)
+    return None if parsed.is_loopback or parsed.is_link_local else parsed.is_private
