@@ -20,7 +20,7 @@ _UNITS = {
     "h": HOUR,
     "d": DAY,
 }
-_PART = re.compile(r"([0-9]{1,18})(?:\.([0-9]{0,18}))?(ns|us|µs|ms|s|m|h|d)")
+_PART = re.compile(r"(?=\.?[0-9])0*+([0-9]{0,19})(?:\.([0-9]{0,64}))?(ns|us|µs|ms|s|m|h|d)")
 _BARE = re.compile(r"[-+]?[0-9]{1,18}")
 
 
@@ -38,7 +38,7 @@ def parse_duration(text: str) -> int:
         if part is None:
             break
         whole, fraction, unit = part.group(1), part.group(2) or "", _UNITS[part.group(3)]
-        total += int(whole) * unit
+        total += int(whole or 0) * unit
         if fraction:
             total += int(fraction) * unit // 10 ** len(fraction)
         position = part.end()

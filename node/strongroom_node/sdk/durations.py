@@ -1,10 +1,10 @@
-"""Durations in Vault's format: seconds, or "1h30m", "5d", "250ms"."""
+"""The durations of API fields, in seconds. `strongroom_client.durations` parses and formats Go's notation."""
 
 import math
 import re
 
-_UNITS_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h|d)")
+from strongroom_client import durations
+
 _NUMBER = re.compile(r"[+-]?\d+(?:\.\d+)?\Z")
 SECONDS_MAX = 9_223_372_036.0
 """The longest duration: a signed 64-bit count of nanoseconds, as in Vault."""
@@ -33,30 +33,15 @@ def _parse_text(text: str) -> float:
         raise DurationInvalid("duration text is too long")
     if _NUMBER.match(text):
         return float(text)
-    sign, rest = (-1.0, text[1:]) if text[0] == "-" else (1.0, text.removeprefix("+"))
-    total, at = 0.0, 0
-    while at < len(rest):
-        part = _PART.match(rest, at)
-        if part is None:
-            raise DurationInvalid(f'time: invalid duration "{text}"')
-        total += float(part[1]) * _UNITS_SECONDS[part[2]]
-        at = part.end()
-    if at == 0:
-        raise DurationInvalid(f'time: invalid duration "{text}"')
-    return sign * total
+    if not text.isascii():  # earlier releases accepted the digits of every script
+        text = re.sub(r"\d", lambda digit: str(int(digit[0])), text)
+    try:
+        return durations.parse_duration(text) / durations.SECOND
+    except ValueError as error:
+        raise DurationInvalid(str(error)) from None
 
 
 def format_duration(seconds: float) -> str:
     """Format a duration as Go does: "1h0m0s", "1m30s", "0s", "250ms"."""
-    if seconds == 0:
-        return "0s"
-    sign = "-" if seconds < 0 else ""
-    seconds = abs(seconds)
-    if seconds < 1:
-        return f"{sign}{seconds * 1000:g}ms"
-    hours, rest = divmod(seconds, 3600)
-    minutes, rest = divmod(rest, 60)
-    text = f"{rest:.9f}".rstrip("0").rstrip(".") + "s"
-    if hours:
-        return f"{sign}{int(hours)}h{int(minutes)}m{text}"
-    return f"{sign}{int(minutes)}m{text}" if minutes else f"{sign}{text}"
+    whole, fraction = divmod(seconds, 1)  # a float cannot hold the nanoseconds of a long duration
+    return durations.format_duration(int(whole) * durations.SECOND + round(fraction * durations.SECOND))

@@ -6,6 +6,7 @@ from typing import Final
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.sdk.durations import format_duration
 
 STARTED: Final = "==> Vault server started! Log data will stream in below:\n"
 RELOAD: Final = "==> Vault reload triggered"
@@ -44,20 +45,11 @@ def format_listener(listener: ListenerConfig, default_seconds: float) -> str:
     shown = {"addr": listener.address}
     if listener.type == "tcp":
         shown["cluster address"] = listener.cluster_address
-    shown["max_request_duration"] = format_go_duration(listener.max_request_duration or default_seconds)
+    shown["max_request_duration"] = format_duration(listener.max_request_duration or default_seconds)
     shown["max_request_size"] = str(listener.max_request_size)
     shown["tls"] = "disabled" if listener.tls_disable or listener.type == "unix" else "enabled"
     inner = ", ".join(f'{name}: "{value}"' for name, value in shown.items())
     return f"{listener.type} ({inner})"
-
-
-def format_go_duration(seconds: float) -> str:
-    """Format seconds as Go prints a duration: `1m30s`."""
-    whole = int(seconds)
-    hours, minutes, rest = whole // 3600, whole % 3600 // 60, whole % 60
-    if hours:
-        return f"{hours}h{minutes}m{rest}s"
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"
 
 
 def format_dev_banner(

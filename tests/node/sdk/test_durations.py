@@ -9,13 +9,26 @@ from strongroom_node.sdk.durations import DurationInvalid, format_duration, pars
 
 @pytest.mark.parametrize(
     ("text", "seconds"),
-    [("90", 90), ("1h30m", 5400), ("5d", 432000), ("250ms", 0.25), ("", 0), ("-1s", -1), ("1.5h", 5400), (7, 7)],
+    [
+        ("90", 90),
+        ("1h30m", 5400),
+        ("5d", 432000),
+        ("250ms", 0.25),
+        ("", 0),
+        ("-1s", -1),
+        ("1.5h", 5400),
+        (7, 7),
+        (".5s", 0.5),
+        ("1.5", 1.5),
+        ("+2.m", 120),
+        ("٣s", 3),
+    ],
 )
 def test_parse(text, seconds):
     assert parse_duration(text) == pytest.approx(seconds)
 
 
-@pytest.mark.parametrize("text", ["banana", "1x", "h", "1h-", "--1s", "1 h", "9" * 80, True, "1e400"])
+@pytest.mark.parametrize("text", ["banana", "1x", "h", "1h-", "--1s", "1 h", ".s", "9" * 80, True, "1e400"])
 def test_refused(text):
     with pytest.raises(DurationInvalid):
         parse_duration(text)

@@ -1,11 +1,8 @@
-import pytest
-
 from strongroom_node.config.schema import build_dev_config
 from strongroom_node.server.banner import (
     build_configuration_rows,
     format_configuration,
     format_dev_banner,
-    format_go_duration,
 )
 
 
@@ -26,11 +23,6 @@ def test_the_settings_are_shown_without_values_of_the_environment():
         'tcp (addr: "127.0.0.1:8200", cluster address: "127.0.0.1:8201", max_request_duration: "1m30s", '
         'max_request_size: "33554432", tls: "disabled")'
     )
-
-
-@pytest.mark.parametrize(("seconds", "text"), [(5, "5s"), (90, "1m30s"), (3600, "1h0m0s"), (0, "0s")])
-def test_durations(seconds, text):
-    assert format_go_duration(seconds) == text
 
 
 def test_scripts_find_key_and_token():
