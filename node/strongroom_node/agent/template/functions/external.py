@@ -1,9 +1,10 @@
-"""The functions that depend on more than their arguments: secrets, files, the environment, the time and randomness."""
+"""The functions that need the state of an evaluation: dependencies, environment, time, randomness or step budget."""
 
 import re
+import string
 from collections.abc import Mapping
 from types import MethodType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, unquote
 
 from strongroom_node.agent.template.dependencies import (
@@ -24,10 +25,15 @@ from strongroom_node.agent.template.responses import PEMBundle, Secret
 from strongroom_node.gotemplate import Budget, Evaluator, Function, FunctionError
 from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.times import RFC3339, Time
-from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
+from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, is_integer, to_bytes
+
+if TYPE_CHECKING:
+    from strongroom_node.agent.template.regex.matcher import Regex
 
 DEPENDENCIES_MAX: Final = 10_000
 """Each dependency is a request, and each `writeToFile` a file, so a loop must not create a million of them."""
+
+_ALPHANUMERIC: Final = string.ascii_letters + string.digits
 
 
 def _parse_path(path: str, operation: str) -> str:
@@ -70,6 +76,7 @@ class ExternalFunctions:
         self._budget = budget
         self._scratch = Scratch()
         self._used: dict[Dependency, Any] = {}
+        self._regexes: dict[str, Regex] = {}
         self.writes: list[FileWrite] = []
 
     @property
@@ -178,6 +185,41 @@ class ExternalFunctions:
             raise FunctionError("invalid argument to Intn")
         return low + self._inputs.random_below(high - low)
 
+    def generate_alphanumeric(self, length: int) -> str:
+        """Return random letters and digits."""
+        self._budget.spend(max(length, 0))
+        return "".join(_ALPHANUMERIC[self._inputs.random_below(len(_ALPHANUMERIC))] for _ in range(length))
+
+    def format_date(self, layout: str, date: Any) -> str:
+        """Format a time or Unix seconds in UTC. As in Sprig, any other value stands for the current time."""
+        if isinstance(date, Time):
+            return date.format(layout)
+        return (Time(date * 1_000_000_000) if is_integer(date) else self.read_time()).format(layout)
+
+    def match_regex(self, pattern: str, text: str) -> bool:
+        """Return whether a regular expression matches anywhere in the text."""
+        return self._compile_regex(pattern).search(text) is not None
+
+    def replace_regex(self, pattern: str, replacement: str, text: str) -> str:
+        """Replace every match. `$1` and `${name}` in the replacement stand for groups."""
+        return self._compile_regex(pattern).replace_all(text, replacement)
+
+    def replace_regex_in(self, pattern: str, text: str, replacement: str) -> str:
+        """Replace every match, with the arguments in Sprig's order."""
+        return self.replace_regex(pattern, replacement, text)
+
+    def find_regex(self, pattern: str, text: str) -> str:
+        """Return the first match, or ""."""
+        spans = self._compile_regex(pattern).search(text)
+        return text[spans[0] : spans[1]] if spans else ""
+
+    def _compile_regex(self, pattern: str) -> "Regex":
+        from strongroom_node.agent.template.regex.matcher import Regex  # noqa: PLC0415 - few templates need it
+
+        if pattern not in self._regexes:
+            self._regexes[pattern] = Regex(pattern, self._budget)
+        return self._regexes[pattern]
+
     @shallow
     def get_scratch(self) -> Struct:
         """Return the scratch pad of this evaluation."""
@@ -204,6 +246,12 @@ EXTERNAL_FUNCTIONS: Final[dict[str, Function]] = {
     "timestamp": ExternalFunctions.format_timestamp,
     "scratch": ExternalFunctions.get_scratch,
     "executeTemplate": ExternalFunctions.execute_template,
+    "regexMatch": ExternalFunctions.match_regex,
+    "regexReplaceAll": ExternalFunctions.replace_regex,
+    "sprig_regexFind": ExternalFunctions.find_regex,
+    "sprig_regexReplaceAll": ExternalFunctions.replace_regex_in,
+    "sprig_date": ExternalFunctions.format_date,
+    "sprig_randAlphaNum": ExternalFunctions.generate_alphanumeric,
     "sprig_env": ExternalFunctions.read_variable,
     "sprig_now": ExternalFunctions.read_time,
     "sprig_randInt": ExternalFunctions.choose_integer,

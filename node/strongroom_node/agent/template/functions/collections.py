@@ -1,0 +1,245 @@
+"""Functions on lists and maps, and those that choose between values."""
+
+from collections.abc import Hashable
+from typing import Any, Final
+
+from strongroom_node.gotemplate import Function, FunctionError
+from strongroom_node.gotemplate.formatting import format_value
+from strongroom_node.gotemplate.limits import DEPTH_MAX, check_items
+from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.values import (
+    NilList,
+    NilMap,
+    StringList,
+    Unsigned,
+    is_integer,
+    name_type,
+    sort_items,
+)
+
+
+def _build_member_key(value: Any) -> Hashable:
+    """Return what `in` compares: a signed integer, float or string with its kind. Other values match nothing."""
+    if is_integer(value) and not isinstance(value, Unsigned):
+        return int, value
+    return (type(value), value) if isinstance(value, (str, float)) else object()
+
+
+def _count_members(values: list[Any], collection: Any) -> int:
+    """Count the values that are items of a list, or substrings of a string."""
+    if isinstance(collection, str):
+        check_items(len(values) * len(collection) // 1024)
+        return sum(type(value) is type(collection) and value in collection for value in values)
+    keys = set(map(_build_member_key, collection)) if isinstance(collection, list) else set()
+    return sum(_build_member_key(value) in keys for value in values)
+
+
+def _is_in(collection: Any, value: Any) -> bool:
+    return _count_members([value], collection) > 0
+
+
+def _contains(value: Any, collection: Any) -> bool:
+    return _is_in(collection, value)
+
+
+def _contains_all(values: list[Any], collection: Any) -> bool:
+    return _count_members(values, collection) == len(values)
+
+
+def _contains_any(values: list[Any], collection: Any) -> bool:
+    return _count_members(values, collection) > 0
+
+
+def _contains_none(values: list[Any], collection: Any) -> bool:
+    return not _contains_any(values, collection)
+
+
+def _contains_not_all(values: list[Any], collection: Any) -> bool:
+    return not _contains_all(values, collection)
+
+
+def _explode_map(flat: dict[str, Any]) -> dict[str, Any]:
+    """Turn keys such as `a/b` into nested maps."""
+    root: dict[str, Any] = {}
+    for path, value in sort_items(flat):
+        *parents, name = path.split("/", DEPTH_MAX + 1)  # the evaluator rejects a deeper result
+        branch = root
+        for parent in parents:
+            branch = branch.setdefault(parent, {})
+            if type(branch) is not dict:
+                raise FunctionError('explodeMap: not a map: "{}": "{}" already has value "{}"', path, parent, branch)
+        if name:
+            branch[name] = value
+    return root
+
+
+def _make_writable(mapping: dict[str, Any]) -> dict[str, Any]:
+    return {} if isinstance(mapping, NilMap) else mapping
+
+
+def _merge(target: dict[str, Any], source: dict[str, Any], *, override: bool, depth: int = 0) -> dict[str, Any]:
+    """Merge into the target itself, as Go's library does. Without `override`, only empty values are replaced."""
+    if depth > DEPTH_MAX:  # merging a map into a part of itself creates a cycle
+        raise FunctionError(f"a value is nested more than {DEPTH_MAX} levels deep")
+    for key, value in list(source.items()):
+        current = target.get(key)
+        if current and isinstance(current, dict) and isinstance(value, dict):
+            _merge(current, value, override=override, depth=depth + 1)
+        elif override or (not current and value is not None):
+            target[key] = value
+    return target
+
+
+def _merge_map(target: dict[str, Any], source: dict[str, Any]) -> dict[str, Any]:
+    return _merge(_make_writable(target), source, override=False)
+
+
+def _merge_map_with_override(target: dict[str, Any], source: dict[str, Any]) -> dict[str, Any]:
+    return _merge(_make_writable(target), source, override=True)
+
+
+def _build_dict(*items: Any) -> dict[str, Any]:
+    return dict(zip(map(format_value, items[::2]), (*items[1::2], ""), strict=False))
+
+
+@shallow
+def _get(mapping: dict[str, Any], key: str) -> Any:
+    return mapping.get(key, "")
+
+
+@shallow
+def _set(mapping: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
+    if isinstance(mapping, NilMap):
+        raise FunctionError("assignment to entry in nil map")
+    mapping[key] = value
+    return mapping
+
+
+@shallow
+def _has_key(mapping: dict[str, Any], key: str) -> bool:
+    return key in mapping
+
+
+def _list_keys(*mappings: dict[str, Any]) -> StringList:
+    return StringList(key for mapping in mappings for key, _ in sort_items(mapping))
+
+
+def _pick(mapping: dict[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: mapping[key] for key in keys if key in mapping}
+
+
+def _omit(mapping: dict[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: mapping[key] for key in mapping.keys() - keys}
+
+
+def _check_list(value: Any, action: str) -> list[Any]:
+    if isinstance(value, list):
+        return value
+    if value is None:
+        raise FunctionError("runtime error: invalid memory address or nil pointer dereference")
+    kind = "string" if isinstance(value, str) else "map" if isinstance(value, dict) else name_type(value)
+    raise FunctionError(f"Cannot {action} on type {kind}")
+
+
+def _build_deep_key(value: Any) -> Hashable:
+    """Return a key that is equal for two values exactly if they have the same types and contents."""
+    if isinstance(value, list):
+        return type(value), tuple(map(_build_deep_key, value))
+    if isinstance(value, dict):
+        return type(value), frozenset(zip(value, map(_build_deep_key, value.values()), strict=True))
+    return type(value), value
+
+
+def _build_list(*items: Any) -> list[Any]:
+    return list(items)
+
+
+def _take_first(items: Any) -> Any:
+    return next(iter(_check_list(items, "find first")), None)
+
+
+def _take_last(items: Any) -> Any:
+    return next(reversed(_check_list(items, "find last")), None)
+
+
+def _take_rest(items: Any) -> list[Any]:
+    return _check_list(items, "find rest")[1:] if items != [] else NilList()
+
+
+def _append(items: Any, item: Any) -> list[Any]:
+    return [*_check_list(items, "push"), item]
+
+
+def _reverse(items: Any) -> list[Any]:
+    return _check_list(items, "find reverse")[::-1]
+
+
+def _drop_empty(items: Any) -> list[Any]:
+    return list(filter(None, _check_list(items, "compact")))
+
+
+def _drop_duplicates(items: Any) -> list[Any]:
+    return list({_build_deep_key(item): item for item in _check_list(items, "find uniq")}.values())
+
+
+def _drop_items(items: Any, *unwanted: Any) -> list[Any]:
+    keys = set(map(_build_deep_key, unwanted))
+    return [item for item in _check_list(items, "find without") if _build_deep_key(item) not in keys]
+
+
+def _has_item(item: Any, items: Any) -> bool:
+    return items is not None and _build_deep_key(item) in map(_build_deep_key, _check_list(items, "find has"))
+
+
+@shallow
+def _default(default: Any, *values: Any) -> Any:
+    return values[0] if values and values[0] else default
+
+
+@shallow
+def _coalesce(*values: Any) -> Any:
+    return next(filter(None, values), None)
+
+
+@shallow
+def _is_empty(value: Any) -> bool:
+    return not value
+
+
+@shallow
+def _choose(if_true: Any, if_false: Any, condition: bool) -> Any:
+    return if_true if condition else if_false
+
+
+COLLECTION_FUNCTIONS: Final[dict[str, Function]] = {
+    "contains": _contains,
+    "containsAll": _contains_all,
+    "containsAny": _contains_any,
+    "containsNone": _contains_none,
+    "containsNotAll": _contains_not_all,
+    "explodeMap": _explode_map,
+    "in": _is_in,
+    "mergeMap": _merge_map,
+    "mergeMapWithOverride": _merge_map_with_override,
+    "sprig_append": _append,
+    "sprig_coalesce": _coalesce,
+    "sprig_compact": _drop_empty,
+    "sprig_default": _default,
+    "sprig_dict": _build_dict,
+    "sprig_empty": _is_empty,
+    "sprig_first": _take_first,
+    "sprig_get": _get,
+    "sprig_has": _has_item,
+    "sprig_hasKey": _has_key,
+    "sprig_keys": _list_keys,
+    "sprig_last": _take_last,
+    "sprig_list": _build_list,
+    "sprig_omit": _omit,
+    "sprig_pick": _pick,
+    "sprig_rest": _take_rest,
+    "sprig_reverse": _reverse,
+    "sprig_set": _set,
+    "sprig_ternary": _choose,
+    "sprig_uniq": _drop_duplicates,
+    "sprig_without": _drop_items,
+}

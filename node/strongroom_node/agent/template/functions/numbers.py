@@ -1,0 +1,195 @@
+"""Arithmetic and the conversion of strings to numbers. Integers have 64 bits and wrap around, as in Go."""
+
+import math
+import operator
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import reduce
+from typing import Any, Final
+
+from strongroom_node.gotemplate import Function, FunctionError
+from strongroom_node.gotemplate.limits import check_items
+from strongroom_node.gotemplate.literals import parse_integer
+from strongroom_node.gotemplate.values import (
+    INT_MAX,
+    INT_MIN,
+    UINT_MAX,
+    Channel,
+    Int64,
+    IntList,
+    Number,
+    Unsigned,
+    convert_number,
+    is_integer,
+    name_type,
+    wrap_int64,
+)
+
+_BOOLEANS: Final = {
+    **dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True),
+    **dict.fromkeys(("", "0", "f", "F", "false", "False", "FALSE"), False),
+}
+_DECIMAL_FLOAT: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
+_SPECIAL_FLOAT: Final = re.compile(r"[+-]?inf(?:inity)?|nan", re.IGNORECASE | re.ASCII)
+
+
+def _parse_bool(text: str) -> bool:
+    if text not in _BOOLEANS:
+        raise FunctionError('parseBool: strconv.ParseBool: parsing "{}": invalid syntax', text)
+    return _BOOLEANS[text]
+
+
+def _parse_float(text: str) -> float:
+    if not text or _SPECIAL_FLOAT.fullmatch(text):
+        return float(text or 0)
+    problem = "invalid syntax"
+    if _DECIMAL_FLOAT.fullmatch(text):
+        if math.isfinite(number := float(text)):
+            return number
+        problem = "value out of range"
+    raise FunctionError(f'parseFloat: strconv.ParseFloat: parsing "{{}}": {problem}', text)
+
+
+def _parse_decimal(text: str, kind: str, low: int, high: int) -> int:
+    problem = "invalid syntax"
+    if not text or re.fullmatch("[+-]?[0-9]+" if low else "[0-9]+", text):
+        digits = text.lstrip("+-").lstrip("0")[:21] or "0"  # 21 digits are out of range, whatever follows
+        if low <= (number := -int(digits) if text.startswith("-") else int(digits)) <= high:
+            return number
+        problem = "value out of range"
+    raise FunctionError(f'parse{kind}: strconv.Parse{kind}: parsing "{{}}": {problem}', text)
+
+
+def _parse_int(text: str) -> Int64:
+    return Int64(_parse_decimal(text, "Int", INT_MIN, INT_MAX))
+
+
+def _parse_uint(text: str) -> Unsigned:
+    return Unsigned(_parse_decimal(text, "Uint", 0, UINT_MAX))
+
+
+def _divide(dividend: Any, divisor: Any) -> Any:
+    if isinstance(dividend, float):
+        return dividend / divisor if divisor else dividend * math.copysign(math.inf, divisor)
+    if not divisor:
+        raise FunctionError("runtime error: integer divide by zero")
+    quotient = abs(dividend) // abs(divisor)
+    return quotient if (dividend < 0) == (divisor < 0) else -quotient
+
+
+def _take_remainder(dividend: int, divisor: int) -> int:
+    return int(dividend - _divide(dividend, divisor) * divisor)
+
+
+def _check_operand(name: str, value: Any) -> Any:
+    """Return a number. Unlike Go, this accepts a secret's number."""
+    number = convert_number(value) if isinstance(value, Number) else value
+    if is_integer(number) or (isinstance(number, float) and name != "modulo"):
+        return number
+    raise FunctionError(f'{name}: unknown type for "{{}}" ({name_type(value)})', value)
+
+
+def _build_arithmetic(name: str, operate: Callable[[Any, Any], Any]) -> Function:
+    """Build an operator whose left operand comes last, so that `10 | subtract 3` is 7."""
+
+    def calculate(right: Any, left: Any) -> Any:
+        left, right = _check_operand(name, left), _check_operand(name, right)
+        if isinstance(left, float) or isinstance(right, float):
+            return operate(float(left), float(right))
+        if isinstance(left, Unsigned) and isinstance(right, Unsigned):
+            return Unsigned(operate(left, right) & UINT_MAX)
+        return wrap_int64(operate(wrap_int64(left), wrap_int64(right)))
+
+    return calculate
+
+
+def _build_choice(name: str, prefer: Callable[[Any, Any], bool]) -> Function:
+    def choose(right: Any, left: Any) -> Any:
+        left, right = _check_operand(name, left), _check_operand(name, right)
+        chosen = left if prefer(left, right) else right
+        return chosen if isinstance(chosen, float) else (Unsigned if isinstance(chosen, Unsigned) else Int64)(chosen)
+
+    return choose
+
+
+def _loop(*bounds: Any) -> Channel:
+    if len(bounds) not in {1, 2}:
+        raise FunctionError(f"loop: wrong number of arguments, expected 1 or 2, but got {len(bounds)}")
+    numbers = [0]
+    for bound in bounds:
+        if not isinstance(bound, str) and not is_integer(bound):
+            raise FunctionError(f"loop: bad argument type: {name_type(bound)}")
+        numbers.append(_parse_int(bound) if isinstance(bound, str) else wrap_int64(bound))
+    return Channel(*numbers[-2:])
+
+
+def _count_until(stop: int) -> IntList:
+    check_items(abs(stop))
+    return IntList(range(0, stop, -1 if stop < 0 else 1))
+
+
+def _cast_int64(value: Any) -> Int64:
+    """Convert any value as Sprig does: a float loses its fraction, and a string that is no integer is 0."""
+    with suppress(ValueError, OverflowError):
+        if isinstance(value, str):
+            number = parse_integer(re.sub(r"\A([+-]?[0-9]++)\.0+\Z", r"\1", value))
+            return Int64(number if INT_MIN <= number <= INT_MAX else 0)
+        if isinstance(value, (int, float)):
+            return wrap_int64(int(value))
+    return Int64(0)
+
+
+def _cast_int(value: Any) -> int:
+    return int(_cast_int64(value))
+
+
+def _cast_float(value: Any) -> float:
+    with suppress(FunctionError):
+        if isinstance(value, (str, int, float)):
+            return _parse_float(value) if isinstance(value, str) else float(value)
+    return 0.0
+
+
+def _sum(*values: Any) -> Int64:
+    return wrap_int64(sum(map(_cast_int64, values)))
+
+
+def _increment(value: Any) -> Int64:
+    return _sum(value, 1)
+
+
+def _build_binary(operate: Callable[[int, int], int]) -> Function:
+    return lambda left, right: wrap_int64(operate(_cast_int64(left), _cast_int64(right)))
+
+
+def _build_fold(operate: Callable[[int, int], int]) -> Function:
+    return lambda first, *others: reduce(_build_binary(operate), others, _cast_int64(first))
+
+
+NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
+    "add": _build_arithmetic("add", operator.add),
+    "subtract": _build_arithmetic("subtract", operator.sub),
+    "multiply": _build_arithmetic("multiply", operator.mul),
+    "divide": _build_arithmetic("divide", _divide),
+    "modulo": _build_arithmetic("modulo", _take_remainder),
+    "minimum": _build_choice("minimum", operator.lt),
+    "maximum": _build_choice("maximum", operator.gt),
+    "loop": _loop,
+    "parseBool": _parse_bool,
+    "parseFloat": _parse_float,
+    "parseInt": _parse_int,
+    "parseUint": _parse_uint,
+    "sprig_add": _sum,
+    "sprig_add1": _increment,
+    "sprig_sub": _build_binary(operator.sub),
+    "sprig_div": _build_binary(_divide),
+    "sprig_mod": _build_binary(_take_remainder),
+    "sprig_mul": _build_fold(operator.mul),
+    "sprig_max": _build_fold(max),
+    "sprig_min": _build_fold(min),
+    "sprig_float64": _cast_float,
+    "sprig_int": _cast_int,
+    "sprig_int64": _cast_int64,
+    "sprig_until": _count_until,
+}

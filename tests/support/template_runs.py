@@ -1,0 +1,72 @@
+"""Renders templates with a real agent, as an init container does: ours, OpenBao's or Vault's."""
+
+import json
+import re
+import stat
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from support.server import START_SECONDS_MAX, Server, clean_environment
+from support.template_corpus import ENVIRONMENT, INPUT_FILES, Case
+
+BAO = Path(sys.executable).with_name("bao")
+
+_ERROR = re.compile(r"template: [^:]*:(\d+)(?::(\d+))?: (.*)", re.DOTALL)
+
+
+class File(NamedTuple):
+    contents: bytes
+    mode: int
+
+
+class Run(NamedTuple):
+    """The exit code, the files by their paths, and the first template error in the log ("" if there is none)."""
+
+    exit_code: int
+    files: dict[str, File]
+    error: str
+
+
+def normalize_error(text: str) -> str:
+    """Reduce an error to what every agent reports. Go's agents give no name, and no column for a syntax error."""
+    match = _ERROR.search(text)
+    if match is None:
+        return ""
+    line, column, message = match.groups()
+    message = re.sub(r"started at [^:]*:", "started at :", message)
+    return f"{line}:{column}: {message}" if message.startswith("executing") else f"{line}: {message}"
+
+
+def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
+    """Render templates into out/. The first one that fails ends the run."""
+    config = {
+        "vault": {"address": server.address},
+        "auto_auth": {"method": [{"type": "token_file", "config": {"token_file_path": "token"}}]},
+        "exit_after_auth": True,
+        "template_config": {"exit_on_retry_failure": True},
+        "template": [{"contents": case.text, "destination": f"out/{case.name}", **case.settings} for case in cases],
+    }
+    with tempfile.TemporaryDirectory(prefix="strongroom-test-") as home:
+        directory = Path(home)
+        for name, text in {**INPUT_FILES, "token": server.token, "agent.json": json.dumps(config)}.items():
+            (directory / name).write_text(text)
+        variables = {**ENVIRONMENT, "VAULT_ADDR": server.address, "CHECKPOINT_DISABLE": "1"}
+        process = subprocess.run(
+            [binary, "agent", "-config=agent.json", "-log-format=json"],
+            cwd=directory,
+            env=clean_environment(directory, variables),
+            capture_output=True,
+            timeout=START_SECONDS_MAX,
+            umask=0o022,
+            check=False,
+        )
+        paths = [*directory.glob("out/*"), *directory.glob("extra/*")]
+        files = {str(p.relative_to(directory)): File(p.read_bytes(), stat.S_IMODE(p.stat().st_mode)) for p in paths}
+    lines = (process.stderr + process.stdout).decode(errors="replace").split("\n")
+    values = (value for line in lines if line.startswith('{"') for value in json.loads(line).values())
+    texts = [*map(str, values), *(line for line in lines if not line.startswith('{"'))]
+    return Run(process.returncode, files, next(filter(None, map(normalize_error, texts)), ""))
