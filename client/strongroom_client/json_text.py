@@ -3,7 +3,7 @@
 import json
 from typing import Any, Final, NoReturn, Self
 
-_ENCODE_TEXT: Final = json.JSONEncoder(ensure_ascii=False).encode
+_ENCODE_TEXT: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
 class Number(float):
@@ -15,9 +15,9 @@ class Number(float):
 
     def __new__(cls, text: str) -> Self:
         """Parse the number and keep its notation."""
-        made = super().__new__(cls, text)
-        made.text = text
-        return made
+        number = super().__new__(cls, text)
+        number.text = text
+        return number
 
     def __repr__(self) -> str:
         """Return the number in its original notation."""
@@ -37,30 +37,30 @@ def _reject_constant(name: str) -> NoReturn:
 
 def write_json(value: Any, indent: str = "") -> str:
     """Serialize a value as JSON, on one line or with `indent` for each nesting level."""
-    pieces: list[str] = []
-    _write_value(value, pieces, indent, "\n" if indent else "")
-    return "".join(pieces)
+    chunks: list[str] = []
+    _write_value(value, chunks, indent, "\n" if indent else "")
+    return "".join(chunks)
 
 
-def _write_value(value: Any, pieces: list[str], indent: str, line: str) -> None:
-    """Append the value's JSON to `pieces`. `line` is the line break and indentation of the current level."""
+def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
+    """Append the value's JSON to `chunks`. `line` is the line break and indentation of the current level."""
     if isinstance(value, Number):
-        pieces.append(value.text)
+        chunks.append(value.text)
     elif not isinstance(value, dict | list | tuple):
-        pieces.append(_ENCODE_TEXT(value))
+        chunks.append(_ENCODE_TEXT(value))
     elif not value:
-        pieces.append("{}" if isinstance(value, dict) else "[]")
+        chunks.append("{}" if isinstance(value, dict) else "[]")
     else:
         is_map = isinstance(value, dict)
         inner = line + indent
         before = ("{" if is_map else "[") + inner
         for item in value:
-            pieces.append(before)
+            chunks.append(before)
             if is_map:
-                pieces.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
-            _write_value(value[item] if is_map else item, pieces, indent, inner)
+                chunks.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
+            _write_value(value[item] if is_map else item, chunks, indent, inner)
             before = "," + inner
-        pieces.append(line + ("}" if is_map else "]"))
+        chunks.append(line + ("}" if is_map else "]"))
 
 
 def find_unencodable_key(value: Any, name: str = "") -> str | None:
@@ -69,13 +69,13 @@ def find_unencodable_key(value: Any, name: str = "") -> str | None:
         return None if is_encodable(value) else name
     if isinstance(value, dict):
         for key, item in value.items():
-            found = ascii(key)[1:-1] if not is_encodable(str(key)) else find_unencodable_key(item, str(key))
-            if found is not None:
-                return found
+            key_name = ascii(key)[1:-1] if not is_encodable(str(key)) else find_unencodable_key(item, str(key))
+            if key_name is not None:
+                return key_name
     elif isinstance(value, list | tuple):
         for item in value:
-            if (found := find_unencodable_key(item, name)) is not None:
-                return found
+            if (key_name := find_unencodable_key(item, name)) is not None:
+                return key_name
     return None
 
 

@@ -57,6 +57,8 @@ def encode_json(value: Any) -> bytes:
         return escape_markup(write_json(value)).encode()
     except UnicodeEncodeError as error:
         raise _build_encoding_error(value) from error
+    except (TypeError, ValueError) as error:
+        raise ContentInvalid(f"The data cannot be encoded as JSON: {error}. Nothing was sent.") from error
     except RecursionError as error:
         raise ContentInvalid("The data is nested too deeply. Nothing was sent.") from error
 
@@ -81,8 +83,8 @@ def format_curl_command(request: Request, program: str) -> str:
     if request.method != "GET":
         parts.append(f"-X {request.method}")
     for name, value in _select_curl_headers(request.headers):
-        shown = f"$({program} print token)" if name == TOKEN_HEADER else _escape_for_shell(value)
-        parts.append(f'-H "{name}: {shown}"')
+        visible = f"$({program} print token)" if name == TOKEN_HEADER else _escape_for_shell(value)
+        parts.append(f'-H "{name}: {visible}"')
     if request.body:
         data = request.body.decode("utf-8", "replace").replace("'", "'\"'\"'")
         parts.append(f"-d '{data}'")
@@ -91,9 +93,9 @@ def format_curl_command(request: Request, program: str) -> str:
 
 
 def _select_curl_headers(headers: Mapping[str, str]) -> Iterable[tuple[str, str]]:
-    shown = {name: value for name, value in headers.items() if value != "application/json"}
-    shown.setdefault(TOKEN_HEADER, "")
-    return sorted(shown.items())
+    visible = {name: value for name, value in headers.items() if value != "application/json"}
+    visible.setdefault(TOKEN_HEADER, "")
+    return sorted(visible.items())
 
 
 def _escape_for_shell(value: str) -> str:

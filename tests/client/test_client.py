@@ -1,7 +1,105 @@
-"""The async client against our server and OpenBao."""
+"""The async client against our server and OpenBao, and through a proxy that disconnects."""
 
+import asyncio
+import collections
+import contextlib
+import random
+from urllib.parse import urlsplit
+
+import pytest
+from support.client_clock import InstantClock
 from support.client_suite import ClientSuite
+from support.loopback import HOST, LoopbackServer
+from support.scripted_http import DISCONNECT, fail, read_request, respond
+
+from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
+
+KV2 = respond(body={"data": {"path": "kv/", "type": "kv", "options": {"version": "2"}}})
 
 
 class TestRealServers(ClientSuite):
     pass
+
+
+@contextlib.asynccontextmanager
+async def connect_unreliably(server):
+    """Yield a client behind a proxy that drops a tenth each of the requests, responses and ends of responses."""
+    chance = random.Random(14)
+
+    async def relay(reader, writer):
+        server_reader, server_writer = await asyncio.open_connection(HOST, urlsplit(server.address).port)
+        with contextlib.closing(server_writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
+            while True:
+                _, request = await read_request(reader)
+                if (fault := chance.randrange(10)) == 0:
+                    return
+                server_writer.write(request)
+                _, response = await read_request(server_reader)
+                writer.write({1: b"", 2: response[:-5]}.get(fault, response))
+                if fault <= 2:
+                    return
+
+    async with (
+        LoopbackServer(relay) as proxy,
+        Client(f"http://{HOST}:{proxy.port}", login=token(server.token), clock=InstantClock(), retries=30) as client,
+    ):
+        yield client
+
+
+@pytest.mark.parametrize("server", ["dev_server"], indirect=True)
+class TestUnreliableNetwork:
+    @pytest.fixture
+    async def path(self, root, name):
+        await root.request("PUT", f"secret/metadata/{name}", {"max_versions": 1000})
+        return f"secret/{name}"
+
+    async def read_history(self, root, path):
+        latest = (await root.read(path)).version
+        return [(await root.read(path, version=version))["n"] for version in range(1, latest + 1)]
+
+    async def test_300_writes_create_no_duplicate_version(self, server, root, path):
+        acknowledged, unknown = set(), set()
+        async with connect_unreliably(server) as client:
+            for number in range(300):
+                try:
+                    await client.write(path, {"n": number})
+                    acknowledged.add(number)
+                except OutcomeUnknown:
+                    unknown.add(number)
+        history = collections.Counter(await self.read_history(root, path))
+        assert set(history.values()) == {1}
+        assert acknowledged <= history.keys()
+        assert unknown & history.keys()
+        assert unknown - history.keys()
+
+    async def test_cas_resolves_every_uncertain_write(self, server, root, path):
+        async with connect_unreliably(server) as client:
+            versions = [(await client.write(path, {"n": number}, cas=number)).version for number in range(60)]
+        assert versions == list(range(1, 61))
+        assert await self.read_history(root, path) == list(range(60))
+
+
+@pytest.mark.parametrize(
+    ("rest", "kind"),
+    [
+        ([fail(400, "check-and-set"), respond(body={"data": {"data": {"n": "other"}}})], RequestRejected),
+        ([fail(400, "check-and-set"), fail(403)], OutcomeUnknown),
+        ([fail(403)], OutcomeUnknown),
+    ],
+)
+async def test_an_uncertain_cas_write_is_rejected_only_if_another_write_won(scripted, rest, kind):
+    scripted.script("sys/internal/ui/mounts/kv/a", KV2)
+    scripted.script("kv/data/a", DISCONNECT, *rest)
+    async with Client(scripted.address) as client:
+        with pytest.raises(kind):
+            await client.write("kv/a", {"n": "ours"}, cas=1)
+
+
+async def test_a_mount_is_looked_up_once_until_it_is_upgraded(scripted):
+    scripted.script("sys/internal/ui/mounts/team/kv/a", respond(body={"data": {"path": "kv/", "type": "kv"}}), KV2)
+    scripted.script("team/kv/a", *[respond(body={"data": {"n": 1}})] * 3, fail(404))
+    scripted.script("team/kv/data/a", respond(body={"data": {"data": {"n": 2}}}))
+    async with Client(scripted.address) as client:
+        assert await asyncio.gather(*(client.read("team/kv/a") for _ in range(3))) == [{"n": 1}] * 3
+        assert len(scripted.requests) == 4
+        assert await client.read("team/kv/a") == {"n": 2}

@@ -1,0 +1,133 @@
+"""The watcher against our server, with a clock that never allows a poll, and against scripted failures."""
+
+import asyncio
+
+import pytest
+from support.client_clock import wait_until
+from support.client_suite import create_approle, create_leasing_role
+from support.scripted_http import DISCONNECT, fail, hang, respond
+
+from strongroom_client import Client, approle
+from strongroom_client.token_renewer import TokenRenewer
+from strongroom_client.watcher import Watcher
+
+WATCH = "sys/watch"
+
+
+def result(changed=(), refused=(), **more) -> bytes:
+    return respond(body={"data": {"changed": dict(changed), "refused": dict(refused), **more}})
+
+
+@pytest.fixture
+def server(dev_server):
+    return dev_server
+
+
+@pytest.fixture
+async def watcher(session, start):
+    watcher = Watcher(session, poll_seconds=100)
+    start(watcher.run())
+    return watcher
+
+
+@pytest.fixture
+async def app(server, root, name, clock):
+    rules = f'path "{name}/creds/app" {{ capabilities = ["update"] }}'
+    login = approle(*await create_approle(root, name, rules), mount=name)
+    async with Client(server.address, login=login, clock=clock) as client:
+        clock.advance(5)
+        yield client
+
+
+async def test_more_paths_than_one_watch_holds_and_a_listing(app, root, name, start):
+    watcher = Watcher(app)
+    start(watcher.run())
+    subscriptions = [watcher.watch_path(f"secret/data/{name}/{number}") for number in range(300)]
+    listing = watcher.watch_path(f"secret/metadata/{name}/")
+    for subscription in (*subscriptions, listing):
+        await subscription.wait()
+    await wait_until(lambda: listing.is_open and subscriptions[0].is_open)
+    for number in (0, 299):
+        await root.write(f"secret/{name}/{number}", {"x": "1"})
+        await subscriptions[number].wait()
+        await listing.wait()
+
+
+async def test_a_revoked_lease_is_replaced_at_once(app, root, name, clock):
+    async with app.lease(await create_leasing_role(root, name), {"ip": "127.0.0.1"}) as lease:
+        first = lease.secret
+        await wait_until(lambda: 850 in clock.delays)
+        clock.advance(5)
+        await root.request("PUT", "sys/leases/revoke", {"lease_id": first.lease_id})
+        assert (await lease.wait_for_replacement(first)).lease_id != first.lease_id
+
+
+async def test_a_revoked_token_is_replaced_without_any_request_of_the_application(app, root, name, start):
+    watcher = Watcher(app)
+    start(watcher.run())
+    subscription, first = watcher.watch_path(f"secret/data/{name}/a"), await app.tokens.get_token()
+    await subscription.wait()
+    await root.request("PUT", "auth/token/revoke", {"token": first})
+    await wait_until(lambda: app.tokens.token not in {"", first})
+    await root.write(f"secret/{name}/a", {"x": "1"})
+    await subscription.wait()
+    assert subscription.is_watched
+
+
+async def test_indexes_survive_an_outage_so_that_nothing_is_read_again(scripted, watcher, clock):
+    scripted.script(WATCH, result({"a": 5}), DISCONNECT, result(ended="retry"), fail(429, Retry_After="20"), hang)
+    changes = []
+    watcher.watch_path("a", on_change=lambda: changes.append(1))
+    for seconds in (0.25, 0.5, 20):
+        await clock.skip(seconds)
+    await wait_until(lambda: len(scripted.requests) == 5)
+    assert [request.json["paths"] for request in scripted.requests] == [{"a": None}, *[{"a": 5}] * 4]
+    assert changes == [1]
+
+
+@pytest.mark.parametrize("status", [403, 404, 405])
+async def test_a_server_without_a_watch_is_polled_until_the_next_login(scripted, session, clock, start, status):
+    scripted.script("auth/approle/login", *(respond(body={"auth": {"client_token": name}}) for name in "ab"))
+    scripted.script("auth/token/lookup-self", respond())
+    scripted.script(WATCH, fail(status), result({"a": 1, "b": 1}), hang)
+    session.tokens = TokenRenewer(session, approle("role"))
+    await session.tokens.log_in()
+    watcher = Watcher(session, poll_seconds=100)
+    start(watcher.run())
+    subscription = watcher.watch_path("a")
+    await subscription.wait()
+    await watcher.watch_path("b").wait()
+    for _ in range(3):
+        await asyncio.gather(subscription.wait(), clock.skip(85))
+    assert len(scripted.sent_to(WATCH)) == 1
+    await session.tokens.log_in()
+    await subscription.wait()
+    assert subscription.is_watched
+
+
+async def test_rejected_paths_leave_the_watch_and_a_denied_one_returns_with_backoff(scripted, watcher, clock):
+    refused = {"denied": "permission denied", "plain": "cannot be watched"}
+    scripted.script(WATCH, result({"a": 5}, refused), hang, result({"denied": 7}), hang)
+    a, denied, plain = (watcher.watch_path(path) for path in ("a", "denied", "plain"))
+    await asyncio.gather(a.wait(), denied.wait(), plain.wait())
+    await wait_until(lambda: len(scripted.requests) == 2)
+    await clock.skip(0.25)
+    await denied.wait()
+    assert [request.json["paths"] for request in scripted.requests[1:3]] == [{"a": 5}, {"a": 5, "denied": None}]
+    assert (a.is_watched, denied.is_watched, plain.is_watched) == (True, True, False)
+
+
+async def test_a_node_that_cannot_watch_leases_still_watches_paths(scripted, watcher):
+    scripted.script(WATCH, fail(400, "leases cannot be watched"), result({"a": 5}), hang)
+    lease, path = watcher.watch_lease("db/1"), watcher.watch_path("a")
+    await path.wait()
+    assert (lease.is_watched, path.is_watched, "leases" in scripted.requests[1].json) == (False, True, False)
+
+
+async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
+    watcher = Watcher(session, poll_seconds=100, enabled=False)
+    start(watcher.run())
+    with watcher.watch_path("a") as subscription:
+        await subscription.wait()
+        await asyncio.gather(subscription.wait(), clock.skip(85))
+    assert not scripted.requests
