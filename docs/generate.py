@@ -82,10 +82,9 @@ def format_names(names: Iterable[str]) -> str:
 def walk_commands(nodes: Mapping[str, CommandNode], prefix: str = "") -> Iterator[tuple[str, str, Command]]:
     """Yield the full name, summary and declaration of every command, in alphabetical order."""
     for name, node in sorted(nodes.items()):
-        if isinstance(node, CommandGroup):
-            yield from walk_commands(node.children, f"{prefix}{name} ")
-        else:
+        if not isinstance(node, CommandGroup):
             yield prefix + name, node.summary, load_command(node)
+        yield from walk_commands(node.children, f"{prefix}{name} ")
 
 
 def format_flags(flags: Iterable[Flag]) -> str:

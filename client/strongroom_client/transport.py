@@ -139,6 +139,8 @@ class Transport:
     """Sends each request once, on an idle connection if there is one."""
 
     def __init__(self, settings: Settings) -> None:
+        self.keep_alive = True
+        """False closes each connection after its response."""
         self._settings = settings
         self._tls: ssl.SSLContext | None = None
         self._idle: list[tuple[_Route, _Connection]] = []
@@ -213,7 +215,7 @@ class Transport:
             and not protocol.trailing_data[0]
             and not connection.writer.transport.get_write_buffer_size()
         )
-        if is_clean and generation == self._generation and len(self._idle) < IDLE_CONNECTIONS_MAX:
+        if is_clean and self.keep_alive and generation == self._generation and len(self._idle) < IDLE_CONNECTIONS_MAX:
             protocol.start_next_cycle()
             connection.idle_since = time.monotonic()
             self._idle.append((route, connection))

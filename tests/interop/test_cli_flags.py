@@ -13,7 +13,7 @@ from strongroom_node.cli.tree import COMMANDS
 
 pytestmark = pytest.mark.interop
 
-NOT_IMPLEMENTED = {"agent", "proxy"}
+NOT_IMPLEMENTED = {"proxy"}
 EXCEPTIONS = {
     "snapshot-id": "Vault Enterprise only: reads from a loaded snapshot.",
     "dr-token": "Vault Enterprise only: disaster recovery replication.",

@@ -27,10 +27,10 @@ class Refresh:
 
     - `poll`: after `delay`, unless a watch reports changes.
     - `expire`: after `delay`, because the value stops being valid.
-    - `renew`: when its lease can no longer be renewed.
+    - `lease`: when its lease, whose TTL is `delay`, is revoked or can no longer be renewed.
     """
 
-    kind: Literal["poll", "expire", "renew"]
+    kind: Literal["poll", "expire", "lease"]
     delay: float
 
 
@@ -39,7 +39,7 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
     threshold = settings.lease_renewal_threshold
     data = secret.data or {}
     if secret.lease_id and secret.lease_duration > 0:
-        return Refresh("renew" if secret.renewable else "expire", _scale(secret.lease_duration, threshold, jitter))
+        return Refresh("lease", secret.lease_duration)
     if token_ttl := _get_seconds(secret.auth or {}, "lease_duration"):
         return Refresh("expire", _scale(token_ttl, threshold, jitter))
     if "certificate" in data and (expiration := _get_seconds(data, "expiration")) > unix_time:

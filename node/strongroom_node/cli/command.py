@@ -1,6 +1,7 @@
 """The declaration of a command: flags, arguments, help, and the function that runs it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
 from strongroom_node.cli.context import Context
@@ -45,13 +46,14 @@ class Command(NamedTuple):
 
 
 class CommandEntry(NamedTuple):
-    """A leaf of the command tree: the location of its Command, and a one-line summary."""
+    """A command in the tree: the location of its Command, a one-line summary, and any subcommands."""
 
     module: str
     attribute: str
     summary: str
     is_common: bool = False
     is_hidden: bool = False
+    children: "Mapping[str, CommandEntry]" = MappingProxyType({})
 
 
 class CommandGroup(NamedTuple):

@@ -51,7 +51,10 @@ def list_candidates(line: str) -> list[str]:
         return _filter_by_prefix(_list_visible_names(COMMANDS), last) if not words else []
     if isinstance(found.node, CommandGroup):
         return _filter_by_prefix(_list_visible_names(found.node.children), last)
-    return _complete_flags(load_command(found.node).list_flags(), words[-1], last)
+    subcommands = [] if found.rest or words[-1].startswith("-") else _list_visible_names(found.node.children)
+    return _filter_by_prefix(subcommands, last) + _complete_flags(
+        load_command(found.node).list_flags(), words[-1], last
+    )
 
 
 def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:

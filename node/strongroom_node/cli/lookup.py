@@ -64,7 +64,7 @@ def find_command(words: Sequence[str]) -> CommandMatch:
     if node is None:
         return CommandMatch(None, "", list(words))
     depth = 1
-    while isinstance(node, CommandGroup) and depth < len(words) and words[depth] in node.children:
+    while depth < len(words) and words[depth] in node.children:
         node = node.children[words[depth]]
         depth += 1
     return CommandMatch(node, " ".join(words[:depth]), list(words[depth:]), legacy)

@@ -12,6 +12,9 @@ def _make_leaf(place: str, summary: str, *, is_common: bool = False, is_hidden: 
     return CommandEntry(module, attribute, summary, is_common, is_hidden)
 
 
+_AGENT = _make_leaf("agent:AGENT", "Start an agent", is_common=True)._replace(
+    children={"generate-config": _make_leaf("agent_config:GENERATE_CONFIG", "Generates an agent configuration")}
+)
 _AUDIT = CommandGroup(
     "Interact with audit devices",
     "Enables, disables and lists the devices that keep a record of every request.",
@@ -211,7 +214,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "delete": _make_leaf("data:DELETE", "Delete secrets and configuration", is_common=True),
     "list": _make_leaf("data:LIST", "List data or secrets", is_common=True),
     "login": _make_leaf("login:LOGIN", "Authenticate locally", is_common=True),
-    "agent": _make_leaf("absent:AGENT", "Not part of this version"),
+    "agent": _AGENT,
     "server": _make_leaf("server:SERVER", "Start a server", is_common=True),
     "status": _make_leaf("status:STATUS", "Print seal and HA status", is_common=True),
     "unwrap": _make_leaf("data:UNWRAP", "Unwrap a wrapped secret", is_common=True),

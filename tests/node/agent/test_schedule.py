@@ -18,8 +18,7 @@ NOW = 1_000_000.0
         ({"data": {"a": 1}, "lease_duration": 2_764_800}, "poll", 255, 285),
         ({"data": {"ttl": "100s"}, "lease_duration": 100}, "poll", 85, 95),
         ({"data": {"certificate": "x", "expiration": "soon"}}, "poll", 255, 285),
-        ({"lease_id": "a/b", "lease_duration": 1000, "renewable": True}, "renew", 850, 950),
-        ({"lease_id": "a/b", "lease_duration": 1000}, "expire", 850, 950),
+        ({"lease_id": "a/b", "lease_duration": 1000, "renewable": True}, "lease", 1000, 1000),
         ({"auth": {"lease_duration": 1000}}, "expire", 850, 950),
         ({"data": {"certificate": "x", "expiration": int(NOW) + 1000}}, "expire", 850, 950),
         ({"data": {"rotation_period": 3600, "ttl": 40}}, "expire", 41, 41),
@@ -34,8 +33,8 @@ def test_refresh_rule(body, kind, earliest, latest):
 
 
 @given(st.integers(1, 10**9), st.floats(0.001, 1), st.floats(0, 1))
-def test_a_lease_is_replaced_before_it_expires(ttl, threshold, jitter):
-    secret = parse_envelope({"lease_id": "a/b", "lease_duration": ttl})
+def test_a_token_is_replaced_before_it_expires(ttl, threshold, jitter):
+    secret = parse_envelope({"auth": {"lease_duration": ttl}})
     assert 0 < plan_refresh(secret, TemplateSettings(lease_renewal_threshold=threshold), NOW, jitter).delay < ttl
 
 

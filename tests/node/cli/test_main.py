@@ -19,9 +19,8 @@ HEAVY |= {"asyncio", "pathlib", "subprocess", "urllib.request", "inspect", "data
 def leaves(nodes: dict[str, CommandNode], prefix: str = "") -> list[tuple[str, CommandEntry]]:
     found: list[tuple[str, CommandEntry]] = []
     for name, node in nodes.items():
-        if isinstance(node, CommandGroup):
-            found += leaves(node.children, f"{prefix}{name} ")
-        else:
+        found += leaves(node.children, f"{prefix}{name} ")
+        if not isinstance(node, CommandGroup):
             found.append((prefix + name, node))
     return found
 
@@ -171,7 +170,7 @@ def test_starting_imports_nothing_heavy() -> None:
 def test_a_word_may_stand_for_a_command_inside_another(strongroom) -> None:
     assert 'Unknown command "get". Did you mean kv get?' in strongroom("get").err
     assert "Did you mean audit enable or auth enable or secrets enable?" in strongroom("enable").err
-    assert re.search("agent +Not part of this version", strongroom("-h").out)
+    assert re.search("agent +Start an agent", strongroom("-h").out)
 
 
 @pytest.mark.parametrize(

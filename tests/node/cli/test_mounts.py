@@ -202,11 +202,10 @@ def test_namespaces(strongroom, vault: FakeVault) -> None:
     assert "path    a/" in strongroom("namespace", "create", "a").out
 
 
-def test_agents_are_absent(strongroom) -> None:
-    for name in ("agent", "proxy"):
-        outcome = strongroom(name, "-config=x.hcl")
-        assert outcome.code == 1
-        assert "is not part of this version" in outcome.err
+def test_the_proxy_is_absent(strongroom) -> None:
+    outcome = strongroom("proxy", "-config=x.hcl")
+    assert outcome.code == 1
+    assert "is not part of this version" in outcome.err
 
 
 def test_version_history(strongroom, vault: FakeVault) -> None:

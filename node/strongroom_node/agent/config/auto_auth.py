@@ -64,10 +64,12 @@ def _decode_method_settings(method_type: str, block: Block, report: NoticeCollec
     for config in list_blocks(block.body, "config"):
         settings |= decode_block(readers, config.body, report)
     for name, setting in declared.items():
+        if not setting.has_effect and settings[name]:
+            report.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" needs "{name}" in its config block')
-    if method_type == "aws" and settings["type"] not in ("iam", "ec2"):
-        raise HCLError(block.position, 'the "type" of auth method "aws" must be "iam" or "ec2"')
+    if method_type == "aws" and settings["type"] != "iam":
+        raise HCLError(block.position, 'auth method "aws" supports only type = "iam"')
     if method_type == "cert" and bool(settings["client_cert"]) != bool(settings["client_key"]):
         raise HCLError(block.position, "client_cert and client_key must be specified together")
     return settings

@@ -14,19 +14,21 @@ class MethodSetting(NamedTuple):
     read: Callable[[str, Value], Any]
     default: Any = ""
     is_required: bool = False
+    has_effect: bool = True
 
 
 _TEXT: Final = MethodSetting(values.read_string)
 _REQUIRED: Final = MethodSetting(values.read_string, is_required=True)
 _TRUE: Final = MethodSetting(values.read_boolean, default=True)
 _FALSE: Final = MethodSetting(values.read_boolean, default=False)
+_IGNORED: Final = MethodSetting(values.read_string, has_effect=False)
 _PERIOD: Final = MethodSetting(values.read_duration, 0.0)
 
 _PASSWORD: Final = {
     "username": _REQUIRED,
     "password_file_path": _REQUIRED,
     "remove_password_after_reading": _TRUE,
-    "remove_password_follows_symlinks": _FALSE,
+    "remove_password_follows_symlinks": _IGNORED,
     "password_read_period": _PERIOD,
 }
 
@@ -45,8 +47,8 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "session_token": _TEXT,
         "region": _TEXT,
         "header_value": _TEXT,
-        "nonce": _TEXT,
-        "credential_poll_interval": _PERIOD,
+        "nonce": _IGNORED,
+        "credential_poll_interval": _IGNORED,
     },
     "cert": {
         "name": _TEXT,
@@ -56,7 +58,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "reload": _FALSE,
         "reload_period": _PERIOD,
     },
-    "github": {"token_file_path": _REQUIRED, "remove_token_after_reading": _TRUE},
+    "github": {"token_file_path": _REQUIRED},
     "jwt": {
         "path": _REQUIRED,
         "role": _REQUIRED,

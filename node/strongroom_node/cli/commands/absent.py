@@ -1,4 +1,4 @@
-"""`agent` and `proxy`: Vault commands that this version does not provide."""
+"""`proxy`: a Vault command that this version does not provide."""
 
 from typing import Final
 
@@ -16,22 +16,16 @@ _FLAGS: Final = (
 )
 
 
-def _reject_agent(context: Context) -> int:
-    del context
-    raise CommandFailed("The agent is not part of this version. Log in with the login command or the HTTP API.", 1)
-
-
 def _reject_proxy(context: Context) -> int:
     del context
     raise CommandFailed("The proxy is not part of this version. Clients can talk to the server directly.", 1)
 
 
-AGENT: Final = Command(
+PROXY: Final = Command(
     "[options]",
     "Is not part of this version.",
-    _reject_agent,
+    _reject_proxy,
     flags=_FLAGS,
     arguments_max=MANY,
     has_client=False,
 )
-PROXY: Final = AGENT._replace(run=_reject_proxy)

@@ -1,0 +1,202 @@
+"""The current value of everything that templates depend on. One task per dependency keeps its value fresh."""
+
+import asyncio
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final
+
+import structlog
+
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.clock import SLEEP_SECONDS_MAX, wait_for_event
+from strongroom_client.errors import ClientError, RequestFailed
+from strongroom_client.lease_renewer import LeaseRenewer
+from strongroom_client.session import Session
+from strongroom_client.subscription import Subscription
+from strongroom_client.watcher import Watcher
+from strongroom_node.agent.auto_auth import AutoAuth
+from strongroom_node.agent.errors import AgentFailed, describe_error
+from strongroom_node.agent.fetch import Fetched, Fetcher
+from strongroom_node.agent.runtime import Runtime
+from strongroom_node.agent.template import Dependency, DependencyValue, PEMBundle, PKICertificate, SecretWrite
+from strongroom_node.agent.template.local import LocalError
+
+LEASE_INTERVAL_SECONDS_MIN: Final = 1.0
+"""Prevents a busy loop that creates credentials, if each new lease is revoked at once."""
+
+_log: Final = structlog.get_logger("agent.secret")
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    """The state of one dependency."""
+
+    dependency: Dependency
+    task: asyncio.Task[None] | None = None
+    outdated: asyncio.Event = field(default_factory=asyncio.Event)
+    fetched: Fetched | None = None
+    watch_path: str = ""
+    subscription: Subscription | None = None
+    failures: int = 0
+    error: str = ""
+    expires_at: float = math.inf
+    """When the value stops being valid, on the monotonic clock."""
+
+    def stop_watching(self) -> None:
+        if self.subscription is not None:
+            self.subscription.close()
+        self.subscription, self.watch_path = None, ""
+
+
+class DependencyStore:
+    """Holds the values that templates need. A failure never removes a value; only a new value replaces it."""
+
+    def __init__(self, runtime: Runtime, session: Session, auth: AutoAuth) -> None:
+        self.values: dict[Dependency, DependencyValue] = {}
+        self._runtime = runtime
+        self._clock = runtime.clock
+        self._session = session
+        self._auth = auth
+        self._fetcher = Fetcher(runtime, session)
+        self._watcher = Watcher(session, enabled=runtime.config.template_config.watch, on_error=_log_retry)
+        self._entries: dict[Dependency, _Entry] = {}
+        self._has_new_entries = asyncio.Event()
+        self._on_change: Callable[[Dependency], None] = lambda _: None
+        self._on_status: Callable[[], None] = lambda: None
+        auth.renewer.subscribe(self._handle_login)
+
+    def subscribe(self, on_change: Callable[[Dependency], None], on_status: Callable[[], None]) -> None:
+        """Set the callbacks for a new value, and for a dependency that starts or stops failing."""
+        self._on_change, self._on_status = on_change, on_status
+
+    def retain(self, dependencies: set[Dependency]) -> None:
+        """Keep exactly these dependencies fresh. The lease of one that is dropped expires on its own."""
+        for dependency in self._entries.keys() - dependencies:
+            self.values.pop(dependency, None)
+            if (task := self._entries.pop(dependency).task) is not None:
+                task.cancel()
+        for dependency in dependencies - self._entries.keys():
+            self._entries[dependency] = _Entry(dependency)
+            self._has_new_entries.set()
+
+    def refresh(self, dependency: Dependency) -> None:
+        """Fetch a dependency that has no lease again."""
+        if dependency in self._entries:
+            self._entries[dependency].outdated.set()
+
+    def is_failing(self, dependency: Dependency) -> bool:
+        """Return whether the latest attempt to fetch a dependency failed."""
+        return dependency in self._entries and self._entries[dependency].failures > 0
+
+    async def run(self) -> None:
+        """Keep the values fresh until cancelled. Raises AgentFailed under `exit_on_retry_failure`."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watcher.run())
+            while True:
+                await self._has_new_entries.wait()
+                self._has_new_entries.clear()
+                for entry in self._entries.values():
+                    entry.task = entry.task or tasks.create_task(self._track(entry))
+
+    def _handle_login(self) -> None:
+        """Repeat writes, whose results may be children of the old token, and retry what failed with that token."""
+        for entry in self._entries.values():
+            if entry.failures or isinstance(entry.dependency, SecretWrite):
+                entry.outdated.set()
+
+    async def _track(self, entry: _Entry) -> None:
+        try:
+            while True:
+                token = await self._auth.wait_for_token()
+                try:
+                    await self._watch(entry)
+                    entry.outdated.clear()
+                    fetched = await self._fetcher.fetch(entry.dependency, token)
+                except (ClientError, LocalError) as error:
+                    is_forbidden = isinstance(error, RequestFailed) and error.status == 403
+                    if not is_forbidden or await self._auth.renewer.check_token(token):
+                        await wait_for_event(self._clock, entry.outdated, self._record_failure(entry, error))
+                    continue
+                self._publish(entry, fetched)
+                if fetched.refresh.kind != "lease":
+                    await self._wait_until_due(entry, fetched)
+                elif token == self._auth.renewer.token:  # otherwise the lease expires with the previous token
+                    await self._hold_lease(entry, fetched)
+        finally:
+            entry.stop_watching()
+
+    async def _watch(self, entry: _Entry) -> None:
+        """Start watching before the first read, so that no change can fall between the read and the watch."""
+        if entry.fetched is not None and entry.fetched.refresh.kind == "lease":
+            return
+        entry.outdated.clear()
+        path = await self._fetcher.find_watch_path(entry.dependency)
+        if path != entry.watch_path:
+            entry.stop_watching()
+            entry.watch_path, entry.subscription = path, self._watcher.watch_path(path, on_change=entry.outdated.set)
+            await entry.outdated.wait()
+
+    def _publish(self, entry: _Entry, fetched: Fetched) -> None:
+        previous, entry.fetched, entry.expires_at = entry.fetched, fetched, math.inf
+        if isinstance(fetched.value, PEMBundle) and fetched.value.certificate:
+            entry.expires_at = self._clock.monotonic() + fetched.value.not_after - self._clock.time()
+        if entry.failures:
+            _log.info("secret recovered", secret=str(entry.dependency))
+            entry.failures, entry.error = 0, ""
+            self._on_status()
+        if previous is None or not fetched.is_same(previous):
+            _log.debug("secret changed", secret=str(entry.dependency))
+            self.values[entry.dependency] = fetched.value
+            self._on_change(entry.dependency)
+
+    async def _wait_until_due(self, entry: _Entry, fetched: Fetched) -> None:
+        if fetched.renew_at is not None:  # wall time, which may jump, so it is checked at intervals
+            while (seconds := fetched.renew_at - self._clock.time()) > 0:
+                await self._clock.sleep(min(seconds, SLEEP_SECONDS_MAX))
+            return
+        while not await wait_for_event(self._clock, entry.outdated, fetched.refresh.delay):
+            if fetched.refresh.kind != "poll" or entry.subscription is None or not entry.subscription.is_watched:
+                return
+
+    async def _hold_lease(self, entry: _Entry, fetched: Fetched) -> None:
+        entry.stop_watching()
+        earliest = self._clock.monotonic() + min(LEASE_INTERVAL_SECONDS_MIN, fetched.refresh.delay / 2)
+        renewer = LeaseRenewer(
+            self._session,
+            fetched.envelope.lease_id,
+            fetched.refresh.delay,
+            is_renewable=fetched.envelope.renewable,
+            watcher=self._watcher,
+            threshold=self._runtime.config.template_config.lease_renewal_threshold,
+            on_error=_log_retry,
+        )
+        reason = await renewer.run()
+        entry.expires_at = renewer.lifetime.expires_at
+        _log.info("replacing a leased secret", secret=str(entry.dependency), reason=reason.value)
+        if (seconds := earliest - self._clock.monotonic()) > 0:
+            await self._clock.sleep(seconds)
+
+    def _record_failure(self, entry: _Entry, error: Exception) -> float:
+        """ServerLog a failure unless it repeats the previous one, and return the delay before the next attempt."""
+        dependency, config = entry.dependency, self._runtime.config
+        arguments = dependency.data if isinstance(dependency, SecretWrite | PKICertificate) else ()
+        reason = describe_error(error, (value for _, value in arguments))
+        entry.failures += 1
+        if config.template_config.exit_on_retry_failure and entry.failures > config.vault.retries_max:
+            raise AgentFailed(f"{dependency} failed {entry.failures} times: {reason}")
+        if reason != entry.error:
+            _log.error("cannot fetch a secret", secret=str(dependency), error=reason)
+        entry.error = reason
+        if (overdue := self._clock.monotonic() - entry.expires_at) >= 0:
+            expired_at = datetime.fromtimestamp(self._clock.time() - overdue, UTC).isoformat(timespec="seconds")
+            _log.error("the rendered secret has expired", secret=str(dependency), expired_at=expired_at)
+            entry.expires_at = math.inf
+        self._on_status()
+        retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
+        return max(REQUEST_BACKOFF.compute_delay(entry.failures, self._clock.random()), retry_after or 0)
+
+
+def _log_retry(action: str, error: ClientError) -> None:
+    _log.warning("request failed", action=action, error=describe_error(error))

@@ -1,0 +1,161 @@
+"""Obtains the value of one dependency, from the server or from this host."""
+
+import asyncio
+import math
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from strongroom_client.errors import NotFound, ResponseInvalid
+from strongroom_client.response import Response, ResponseEnvelope, parse_envelope
+from strongroom_client.session import Session
+from strongroom_node.agent.runtime import Runtime
+from strongroom_node.agent.schedule import Refresh, compute_certificate_renewal, compute_poll_delay, plan_refresh
+from strongroom_node.agent.template import (
+    Dependency,
+    DependencyValue,
+    FileContents,
+    LocalDependency,
+    PEMBundle,
+    PKICertificate,
+    PluginOutput,
+    Secret,
+    SecretList,
+    SecretRead,
+    SecretWrite,
+    parse_secret,
+)
+from strongroom_node.agent.template.local import load_local
+
+FILE_POLL_SECONDS: Final = 2.0
+"""The interval at which Vault's agent checks the files that templates read."""
+
+_NEVER: Final = Refresh("expire", math.inf)
+_NO_ENVELOPE: Final = parse_envelope({})
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    """A dependency's value, and when to fetch it again."""
+
+    value: DependencyValue = field(repr=False)
+    refresh: Refresh
+    envelope: ResponseEnvelope = _NO_ENVELOPE
+    renew_at: float | None = None
+    """For a certificate, the Unix time at which to replace it. It takes precedence over `refresh`."""
+
+    def is_same(self, other: "Fetched") -> bool:
+        """Compare the values, ignoring the request ID that differs in every response."""
+        if isinstance(self.value, Secret):
+            return self.envelope._replace(request_id="") == other.envelope._replace(request_id="")
+        return self.value == other.value
+
+
+class Fetcher:
+    """Sends the request for a dependency. Methods raise ClientError or LocalError."""
+
+    def __init__(self, runtime: Runtime, session: Session) -> None:
+        self._runtime = runtime
+        self._session = session
+        self._certificate_destinations: set[str] = set()
+
+    async def find_watch_path(self, dependency: Dependency) -> str:
+        """Return the API path to watch for a read or a listing, or "" for any other dependency."""
+        if isinstance(dependency, SecretRead):
+            return (await self._session.mounts.resolve(dependency.path)).to_data_path(dependency.path)
+        if isinstance(dependency, SecretList):
+            return (await self._session.mounts.resolve(dependency.path)).to_list_path(dependency.path)
+        return ""
+
+    async def fetch(self, dependency: Dependency, token: str) -> Fetched:
+        """Fetch a dependency with the given token, to which any lease will belong."""
+        match dependency:
+            case SecretRead():
+                return await self._read(dependency, token)
+            case SecretWrite():
+                return await self._write(dependency, token)
+            case SecretList():
+                return await self._list(dependency, token)
+            case PKICertificate():
+                return self._reuse_certificate(dependency) or await self._issue_certificate(dependency, token)
+            case _:
+                return await self._load_local(dependency)
+
+    async def _read(self, read: SecretRead, token: str) -> Fetched:
+        path = await self.find_watch_path(read)
+        try:
+            return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token))
+        except NotFound:
+            self._session.mounts.invalidate(read.path)  # the mount may have been upgraded to KV version 2
+            raise
+
+    async def _write(self, write: SecretWrite, token: str) -> Fetched:
+        mount = await self._session.mounts.resolve(write.path)
+        path, data = mount.to_data_path(write.path), dict(write.data)
+        body = {"data": data} if mount.is_versioned(path) else data
+        fetched = self._parse(await self._session.request("PUT", path, body, token=token))
+        # Repeating a KV write would only add versions, and overwrite what others wrote since.
+        return Fetched(fetched.value, _NEVER, fetched.envelope) if mount.type in ("kv", "generic") else fetched
+
+    async def _list(self, listing: SecretList, token: str) -> Fetched:
+        path = await self.find_watch_path(listing)
+        try:
+            keys = (await self._session.request("GET", path, query={"list": "true"}, token=token)).data().get("keys")
+        except NotFound as error:
+            if error.errors:  # the mount is missing, which must not render as an empty list
+                self._session.mounts.invalidate(listing.path)
+                raise
+            keys = None
+        return Fetched(sorted(map(str, keys)) if isinstance(keys, list) else [], self._plan_poll())
+
+    def _reuse_certificate(self, request: PKICertificate) -> Fetched | None:
+        """Return the certificate that an earlier run left in the destination, unless it is due for replacement."""
+        from strongroom_node.agent.template.certificates import parse_bundle  # noqa: PLC0415  -- loads cryptography
+
+        # Only the first request for a destination: a later one has other parameters, or is a renewal.
+        if not request.destination or request.destination in self._certificate_destinations:
+            return None
+        self._certificate_destinations.add(request.destination)
+        try:
+            bundle = parse_bundle(Path(request.destination).read_bytes())
+        except OSError:
+            return None
+        clock = self._runtime.clock
+        renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
+        return Fetched(bundle, _NEVER, renew_at=renew_at) if renew_at > clock.time() else None
+
+    async def _issue_certificate(self, request: PKICertificate, token: str) -> Fetched:
+        from strongroom_node.agent.template.certificates import bundle_from_secret  # noqa: PLC0415
+
+        response = await self._session.request("PUT", request.path, dict(request.data), token=token)
+        bundle: PEMBundle = bundle_from_secret(_parse_secret(response))
+        if not bundle.certificate and not bundle.ca:
+            raise ResponseInvalid("the response contains no certificate in PEM format")
+        clock = self._runtime.clock
+        if bundle.not_after <= clock.time():  # only a CA, or this host's clock is wrong: do not issue in a loop
+            return Fetched(bundle, self._plan_poll())
+        # From now and not from `not_before`, which is backdated and would make a short certificate due at once.
+        renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())
+        return Fetched(bundle, _NEVER, renew_at=renew_at)
+
+    async def _load_local(self, dependency: LocalDependency) -> Fetched:
+        value = await asyncio.to_thread(load_local, dependency)
+        if isinstance(dependency, FileContents):
+            return Fetched(value, Refresh("poll", FILE_POLL_SECONDS))
+        return Fetched(value, _NEVER if isinstance(dependency, PluginOutput) else self._plan_poll())
+
+    def _parse(self, response: Response) -> Fetched:
+        envelope, clock = parse_envelope(response.json()), self._runtime.clock
+        refresh = plan_refresh(envelope, self._runtime.config.template_config, clock.time(), clock.random())
+        return Fetched(_parse_secret(response), refresh, envelope)
+
+    def _plan_poll(self) -> Refresh:
+        interval = self._runtime.config.template_config.static_secret_render_interval
+        return Refresh("poll", compute_poll_delay(interval, self._runtime.clock.random()))
+
+
+def _parse_secret(response: Response) -> Secret:
+    try:
+        return parse_secret(response.body)
+    except ValueError:
+        raise ResponseInvalid("the response is not a secret") from None

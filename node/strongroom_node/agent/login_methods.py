@@ -1,0 +1,93 @@
+"""Converts an auto-auth `method` block to one of the client's login methods."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from strongroom_client import auth
+from strongroom_client.settings import Settings
+from strongroom_node.agent.config.schema import MethodConfig
+
+_Builder = Callable[[Mapping[str, Any], str], auth.LoginMethod]
+
+_FILE_SETTINGS: Final = (
+    "role_id_file_path", "secret_id_file_path", "path", "token_path", "password_file_path", "token_file_path",
+)  # fmt: skip
+_PERIOD_SETTINGS: Final = ("jwt_read_period", "password_read_period", "reload_period")
+_READ_PERIOD_SECONDS: Final = 1.0
+
+
+def _build_approle(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    return auth.approle(
+        role_id_file=config["role_id_file_path"],
+        secret_id_file=config["secret_id_file_path"],
+        mount=mount,
+        remove_secret_id_file=config["remove_secret_id_file_after_reading"],
+        wrapping_path=config["secret_id_response_wrapping_path"],
+    )
+
+
+def _build_aws(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    names = ("region", "header_value", "access_key", "secret_key", "session_token")
+    return auth.aws(config["role"], mount=mount, **{name: config[name] for name in names})
+
+
+def _build_jwt(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    return auth.jwt(
+        config["role"],
+        jwt_file=config["path"],
+        mount=mount,
+        remove_file=config["remove_jwt_after_reading"],
+        follow_symlinks=config["remove_jwt_follows_symlinks"],
+    )
+
+
+def _build_password(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    return auth.userpass(
+        config["username"],
+        password_file=config["password_file_path"],
+        mount=mount,
+        remove_file=config["remove_password_after_reading"],
+    )
+
+
+_BUILDERS: Final[Mapping[str, _Builder]] = {
+    "approle": _build_approle,
+    "aws": _build_aws,
+    "cert": lambda config, mount: auth.cert(config["name"], mount=mount, reload=config["reload"]),
+    "github": lambda config, mount: auth.github(token_file=config["token_file_path"], mount=mount),
+    "jwt": _build_jwt,
+    "kubernetes": lambda config, mount: auth.kubernetes(config["role"], token_file=config["token_path"], mount=mount),
+    "ldap": _build_password,
+    "radius": _build_password,
+    "token_file": lambda config, _mount: auth.token_file(config["token_file_path"]),
+    "userpass": _build_password,
+}
+
+
+def build_login_method(method: MethodConfig) -> auth.LoginMethod:
+    """Create the login method. No file is read before the first login. Raises SettingsInvalid."""
+    return _BUILDERS[method.type](method.settings, method.mount_path.removeprefix("auth/"))
+
+
+def build_login_settings(method: MethodConfig, settings: Settings) -> Settings:
+    """Return the connection settings for logins: the `cert` method may name a certificate and a CA of its own."""
+    if method.type != "cert":
+        return settings
+    if method.settings["ca_cert"]:
+        settings = settings._replace(ca_cert=method.settings["ca_cert"], ca_cert_pem="", ca_path="")
+    if method.settings["client_cert"]:
+        return settings._replace(client_cert=method.settings["client_cert"], client_key=method.settings["client_key"])
+    return settings
+
+
+def list_credential_files(method: MethodConfig, settings: Settings) -> list[str]:
+    """List the files whose change means that there are new credentials."""
+    if method.type == "cert":
+        return [settings.client_cert, settings.client_key] if method.settings["reload"] else []
+    return [method.settings[name] for name in _FILE_SETTINGS if method.settings.get(name)]
+
+
+def get_read_period(method: MethodConfig) -> float:
+    """Return the interval in seconds at which to check the credential files."""
+    periods = (method.settings[name] for name in _PERIOD_SETTINGS if method.settings.get(name))
+    return float(next(periods, _READ_PERIOD_SECONDS))

@@ -1,0 +1,56 @@
+"""The flags and environment of `strongroom agent` or `strongroom proxy`, combined with the configuration files."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from strongroom_client.environment import variable
+from strongroom_client.settings import Settings, settings_from_environment
+from strongroom_node.agent.config.schema import AgentConfig, Program
+
+_IGNORED_VARIABLES: Final = frozenset({"BAO_AGENT_ADDR", "VAULT_AGENT_ADDR", "BAO_WRAP_TTL", "VAULT_WRAP_TTL"})
+"""These are for the agent's clients, which often share its environment. The agent would send requests to itself."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AgentOptions:
+    """What the command line passes to the agent."""
+
+    program: Program = "agent"
+    config_paths: tuple[str, ...]
+    environ: Mapping[str, str] = field(repr=False)
+    overrides: Mapping[str, Any] = field(default_factory=dict)
+    """Fields of `AgentConfig` that flags or their environment variables set."""
+    parse_settings: Callable[[Mapping[str, str]], Settings] = settings_from_environment
+    """Builds the client's settings from environment variables, and applies flags such as `-address`."""
+
+
+def apply_overrides(config: AgentConfig, options: AgentOptions) -> AgentConfig:
+    """Apply the flags and `VAULT_MAX_RETRIES`, which take precedence over the files."""
+    retries = variable(options.environ, "MAX_RETRIES")
+    vault = replace(config.vault, retries_max=int(retries)) if retries.isdecimal() else config.vault
+    return replace(config, vault=vault, **options.overrides)
+
+
+def build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment with the `vault` block as the default of each connection variable."""
+    vault = config.vault
+    has_ca = any(variable(environ, name) for name in ("CACERT", "CACERT_BYTES", "CAPATH"))
+    defaults = {
+        "ADDR": vault.address,
+        "NAMESPACE": vault.namespace or (config.auto_auth.method.namespace if config.auto_auth else ""),
+        "CACERT": "" if has_ca else vault.ca_cert,
+        "CAPATH": "" if has_ca else vault.ca_path,
+        "CLIENT_CERT": vault.client_cert,
+        "CLIENT_KEY": vault.client_key,
+        "TLS_SERVER_NAME": vault.tls_server_name,
+        "SKIP_VERIFY": "true" if vault.tls_skip_verify else "",
+    }
+    added = {f"VAULT_{name}": value for name, value in defaults.items() if value and not variable(environ, name)}
+    return {**environ, **added}
+
+
+def build_settings(config: AgentConfig, options: AgentOptions) -> Settings:
+    """Return the settings for connections to the server. Raises SettingsInvalid."""
+    environ = build_environment(config, options.environ)
+    return options.parse_settings({name: value for name, value in environ.items() if name not in _IGNORED_VARIABLES})

@@ -1,0 +1,62 @@
+"""Writes the files that one evaluation of a template produces: its destination, and those of `writeToFile`."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+from strongroom_node.agent.config.schema import TemplateConfig
+from strongroom_node.agent.template import FileWrite, Result
+
+
+def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool) -> bool:
+    """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
+
+    The destination comes last. `pkiCert` reuses the certificate that it finds there, so its key must exist by then.
+    """
+    files = [_prepare_write(write) for write in merge_writes(result.writes) if not _would_erase(write)]
+    if config.destination:
+        options = FileOptions(
+            mode=config.perms,
+            user=config.user,
+            group=config.group,
+            backup=config.backup,
+            create_directories=config.create_dest_dirs,
+        )
+        files.append((Path(config.destination), result.output, options))
+    is_changed = False
+    for path, contents, options in files:
+        if is_first:
+            remove_temporary_files(path)
+        is_changed |= replace_file(path, contents, options)
+    return is_changed
+
+
+def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:
+    """Combine the writes to each path into one, so that a certificate and its appended chain appear together."""
+    by_path: dict[str, FileWrite] = {}
+    for write in writes:
+        earlier = by_path.get(write.path)
+        if earlier is not None and write.append:
+            by_path[write.path] = replace(write, contents=earlier.contents + write.contents, append=earlier.append)
+        else:
+            by_path[write.path] = write
+    return list(by_path.values())
+
+
+def _would_erase(write: FileWrite) -> bool:
+    """Detect an empty write over a private key: `.Key` is empty when `pkiCert` reuses a destination without the key."""
+    if write.contents:
+        return False
+    try:
+        return Path(write.path).is_file() and b"PRIVATE KEY-----" in Path(write.path).read_bytes()
+    except PermissionError:
+        return True
+
+
+def _prepare_write(write: FileWrite) -> tuple[Path, bytes, FileOptions]:
+    path, contents = Path(write.path), write.contents
+    if write.append and path.is_file():
+        existing = path.read_bytes()
+        contents = existing if existing.endswith(contents) else existing + contents  # a retry must not append again
+    return path, contents, FileOptions(mode=write.mode, user=write.user, group=write.group)

@@ -1,0 +1,59 @@
+"""Everything that the agent reads and checks before it starts. `-check` stops after this step."""
+
+from dataclasses import dataclass
+
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.settings import Settings, split_address
+from strongroom_node.agent.config.load import load_config
+from strongroom_node.agent.config.schema import AgentConfig
+from strongroom_node.agent.options import AgentOptions, apply_overrides, build_settings
+from strongroom_node.agent.template_source import LoadedTemplate, load_templates
+from strongroom_node.telemetry.log import LogSettings, parse_level
+from strongroom_node.telemetry.log_format import FORMATS
+
+
+@dataclass(frozen=True, slots=True)
+class AgentPlan:
+    """The configuration with flags and environment applied. It can be run only if `errors` is empty."""
+
+    config: AgentConfig
+    templates: tuple[LoadedTemplate, ...]
+    settings: Settings
+    log: LogSettings
+    notices: tuple[str, ...]
+    errors: tuple[str, ...]
+
+
+def load_plan(options: AgentOptions) -> AgentPlan:
+    """Read the configuration and its templates. Nothing is written or sent."""
+    loaded = load_config(options.config_paths, options.environ, options.program)
+    config = apply_overrides(loaded.config, options)
+    templates, template_errors = load_templates(config)
+    errors = [*loaded.errors, *template_errors]
+    notices = [str(notice) for notice in loaded.notices]
+    settings = Settings()
+    try:
+        settings = build_settings(config, options)
+        split_address(settings.address)
+    except SettingsInvalid as error:
+        errors.append(f"cannot connect to the server: {error}")
+    if parse_level(config.log_level or "info") is None:
+        errors.append(f'unknown log level "{config.log_level}"; use trace, debug, info, warn or error')
+    if (config.log_format.lower() or "standard") not in FORMATS:
+        errors.append(f'unknown log format "{config.log_format}"; use standard or json')
+    if config.exit_after_auth and (config.exec is not None or config.auto_auth is None):
+        notices.append("exit_after_auth has no effect with exec, or without auto_auth")
+    if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
+        notices.append("telemetry: metrics are not pushed; read them from a listener instead")
+    return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
+
+
+def _build_log_settings(config: AgentConfig) -> LogSettings:
+    return LogSettings(
+        level=parse_level(config.log_level) or "info",
+        format=config.log_format.lower() or "standard",
+        file=f"{config.log_file}{config.program}.log" if config.log_file.endswith("/") else config.log_file,
+        rotate_bytes=config.log_rotate_bytes,
+        rotate_seconds=config.log_rotate_duration,
+        rotate_files_max=config.log_rotate_max_files,
+    )

@@ -1,0 +1,27 @@
+"""What SIGHUP changes in a running agent. No I/O."""
+
+from dataclasses import fields, replace
+from typing import Any, Final
+
+from strongroom_node.agent.config.schema import AgentConfig
+
+_RELOADABLE: Final = frozenset({"log_level", "templates", "env_templates"})
+_RELOADABLE_SETTINGS: Final = frozenset(
+    {"exit_on_retry_failure", "static_secret_render_interval", "lease_renewal_threshold", "change_splay"}
+)
+
+
+def merge_reloaded(running: AgentConfig, loaded: AgentConfig) -> tuple[AgentConfig, list[str]]:
+    """Return the configuration to continue with, and the names of the changed settings that need a restart."""
+    reloadable = _RELOADABLE
+    if (running.exec is None) != (loaded.exec is None) or running.auto_auth is None:
+        reloadable = frozenset({"log_level"})  # the new templates would have no child process, or no token
+    settings, pending_settings = _merge(running.template_config, loaded.template_config, _RELOADABLE_SETTINGS)
+    config, pending = _merge(replace(running, template_config=loaded.template_config), loaded, reloadable)
+    return replace(config, template_config=settings), pending + pending_settings
+
+
+def _merge(running: Any, loaded: Any, reloadable: frozenset[str]) -> tuple[Any, list[str]]:
+    changed = [field.name for field in fields(running) if getattr(running, field.name) != getattr(loaded, field.name)]
+    merged = replace(running, **{name: getattr(loaded, name) for name in changed if name in reloadable})
+    return merged, [name for name in changed if name not in reloadable]

@@ -1,0 +1,206 @@
+"""The render loop: evaluate templates whose dependencies changed, wait for quiet, then deliver the output."""
+
+import asyncio
+import os
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, cast
+
+import structlog
+
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_node.agent.commands import CommandRunner
+from strongroom_node.agent.dependencies import DependencyStore
+from strongroom_node.agent.errors import AgentFailed, describe_error
+from strongroom_node.agent.outputs import write_outputs
+from strongroom_node.agent.runtime import Runtime
+from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
+from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Result, TemplateError
+from strongroom_node.agent.template_source import LoadedTemplate, locate_error
+
+ROUNDS_MAX: Final = 16
+"""How often an evaluation may discover new dependencies in a row. A path that contains the time would never settle."""
+
+_log = structlog.get_logger("agent.template")
+
+
+@dataclass(slots=True, eq=False)
+class _Job:
+    """The state of one template."""
+
+    loaded: LoadedTemplate
+    needs_evaluation: bool = True
+    used: frozenset[Dependency] = frozenset()
+    rounds: int = 0
+    result: Result | None = field(default=None, repr=False)
+    """The latest evaluation, if it was complete."""
+    delivered: Result | None = field(default=None, repr=False)
+    burst: Burst | None = None
+    """Set while `result` waits for quiet."""
+    write_at: float = 0.0
+    """When to write `result` without a change: to retry a failed write, or to restore a file that was modified."""
+    write_failures: int = 0
+    error: str = ""
+
+    @property
+    def name(self) -> str:
+        return self.loaded.config.name
+
+
+class Renderer:
+    """Renders all templates. A template that fails keeps its old output and does not affect the others."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        store: DependencyStore,
+        commands: CommandRunner,
+        environ: Mapping[str, str],
+        on_variables: Callable[[Mapping[str, str]], None] | None = None,
+    ) -> None:
+        """`on_variables` receives the outputs of all `env_template` blocks whenever they are complete."""
+        self._runtime = runtime
+        self._store = store
+        self._commands = commands
+        self._environ = environ
+        self._on_variables = on_variables
+        self._jobs: list[_Job] = []
+        self._wake = asyncio.Event()
+        self.complete = asyncio.Event()
+        """Set once every template has been delivered."""
+        store.subscribe(self._handle_change, self._wake.set)
+
+    def set_templates(self, templates: Iterable[LoadedTemplate]) -> None:
+        """Replace the templates. One that keeps its destination keeps its leases while it still uses them."""
+        previous = {job.name: job for job in self._jobs}
+        self._jobs = []
+        for loaded in templates:
+            job = previous.pop(loaded.config.name, None) or _Job(loaded)
+            job.needs_evaluation |= job.loaded != loaded
+            job.loaded, job.write_at, job.rounds = loaded, 0.0, 0
+            self._jobs.append(job)
+        for name in previous:
+            self._runtime.metrics.remove_gauge("template.stale", template=name)
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Render until cancelled. Raises AgentFailed under `exit_on_retry_failure`."""
+        while True:
+            self._wake.clear()
+            for job in self._jobs:
+                if job.needs_evaluation:
+                    self._evaluate(job)
+            self._store.retain({dependency for job in self._jobs for dependency in job.used})
+            now = self._runtime.clock.monotonic()
+            await self._deliver([job for job, deadline in self._list_deadlines() if deadline <= now])
+            self._publish_state()
+            deadlines = [deadline for _, deadline in self._list_deadlines()]
+            await self._runtime.wait_until(self._wake, min(deadlines, default=None))
+
+    def _handle_change(self, dependency: Dependency) -> None:
+        for job in self._jobs:
+            if dependency not in job.used:
+                continue
+            job.needs_evaluation = True
+            if job.result is not None and not isinstance(dependency, PluginOutput):
+                for plugin in job.used:
+                    if isinstance(plugin, PluginOutput):
+                        self._store.refresh(plugin)
+        self._wake.set()
+
+    def _evaluate(self, job: _Job) -> None:
+        job.needs_evaluation, job.result = False, None
+        inputs = Inputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
+        try:
+            result = job.loaded.template.evaluate(self._store.values, inputs)
+        except TemplateError as error:
+            # The old output stays in use, so its leases must stay valid.
+            job.used = frozenset(cast("tuple[Dependency, ...]", error.used)).union(
+                job.delivered.used if job.delivered else ()
+            )
+            job.rounds = 0
+            self._fail(job, locate_error(job.loaded.config, error))
+            return
+        if result.missing:
+            job.rounds += not job.used.issuperset(result.missing)
+            if job.rounds > ROUNDS_MAX:
+                self._fail(job, f"the template still needs new secrets after {ROUNDS_MAX} evaluations")
+            else:
+                job.used = job.used.union(result.used)
+            return
+        job.used, job.rounds = frozenset(result.used), 0
+        if job.loaded.config.variable and b"\0" in result.output:
+            self._fail(job, "an environment variable cannot contain a NUL character")
+            return
+        job.result = result
+        job.burst = extend_burst(job.burst, self._runtime.clock.monotonic())
+
+    def _list_deadlines(self) -> list[tuple[_Job, float]]:
+        """Return when to deliver each complete result.
+
+        Templates without `wait` share one quiet period, so that a certificate and its key are written together and
+        their command runs once.
+        """
+        ready = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
+        bursts = [job.burst for job in ready if job.burst is not None and job.loaded.config.wait is None]
+        shared = Burst(min(b.first for b in bursts), max(b.latest for b in bursts)) if bursts else None
+        deadlines = []
+        for job in ready:
+            wait = job.loaded.config.wait
+            if job.burst is None:
+                deadlines.append((job, job.write_at))
+            elif wait is None or self._runtime.config.exit_after_auth:
+                deadlines.append((job, (shared or job.burst).compute_deadline(DEFAULT_WAIT)))
+            else:
+                deadlines.append((job, job.burst.compute_deadline(wait)))
+        return deadlines
+
+    async def _deliver(self, jobs: list[_Job]) -> None:
+        changed = [job for job in jobs if await self._write(job)]
+        for job in changed:
+            self._runtime.metrics.increment("template.rendered")
+            _log.info("template rendered", template=job.name)
+            if job.loaded.config.command is not None:
+                self._commands.submit(job.loaded.config.command, job.name)
+        outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
+        if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
+            self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
+
+    async def _write(self, job: _Job) -> bool:
+        """Write a job's files, and return whether its output changed."""
+        result, previous, config, runtime = job.result, job.delivered, job.loaded.config, self._runtime
+        if result is None:
+            return False
+        job.burst = None
+        try:
+            # A thread, because a slow disk must not delay the renewal of the token and the leases.
+            is_changed = await asyncio.to_thread(write_outputs, config, result, is_first=previous is None)
+        except OSError as error:
+            job.write_failures += 1
+            job.write_at = runtime.clock.monotonic() + REQUEST_BACKOFF.compute_delay(
+                job.write_failures, runtime.clock.random()
+            )
+            is_final = job.write_failures > runtime.config.vault.retries_max
+            self._fail(job, f"cannot write: {describe_error(error)}", is_final=is_final)
+            return False
+        if job.error:
+            _log.info("template recovered", template=job.name)
+        job.delivered, job.error, job.write_failures = result, "", 0
+        job.write_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
+        return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
+
+    def _fail(self, job: _Job, reason: str, *, is_final: bool = True) -> None:
+        self._runtime.metrics.increment("template.failure")
+        if is_final and self._runtime.config.template_config.exit_on_retry_failure and job.loaded.config.error_fatal:
+            raise AgentFailed(f"template {job.name}: {reason}")
+        if reason != job.error:
+            _log.error("template failed", template=job.name, error=reason)
+        job.error = reason
+
+    def _publish_state(self) -> None:
+        for job in self._jobs:
+            is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.used)
+            self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
+        if all(job.delivered is not None for job in self._jobs):
+            self.complete.set()

@@ -1,0 +1,28 @@
+"""What all parts of a running agent share: its configuration, clock and metrics."""
+
+import asyncio
+import math
+from dataclasses import dataclass
+
+from strongroom_client.clock import Clock, wait_for_event
+from strongroom_node.agent.config.schema import AgentConfig
+from strongroom_node.agent.metrics import AgentMetrics
+
+
+@dataclass(slots=True)
+class Runtime:
+    """A reload replaces `config`, so read it when it is needed."""
+
+    config: AgentConfig
+    clock: Clock
+    metrics: AgentMetrics
+
+    async def wait_until(self, event: asyncio.Event, deadline: float | None) -> bool:
+        """Wait for an event, at most until a time on the monotonic clock. Return whether the event is set."""
+        seconds = math.inf if deadline is None else deadline - self.clock.monotonic()
+        return await wait_for_event(self.clock, event, seconds)
+
+    async def sleep_splay(self, seconds: float) -> None:
+        """Sleep for a random time of up to `seconds`, so that a fleet does not act at the same moment."""
+        if seconds > 0:
+            await self.clock.sleep(seconds * self.clock.random())

@@ -1,0 +1,160 @@
+"""Assembles an agent from its plan, and runs its parts until it is stopped, finishes or fails."""
+
+import asyncio
+import sys
+from collections.abc import Callable, Coroutine
+from typing import Final
+
+import structlog
+
+from strongroom_client.clock import Clock
+from strongroom_client.errors import SettingsInvalid
+from strongroom_client.session import Session
+from strongroom_client.settings import Settings
+from strongroom_node.agent.auto_auth import AutoAuth
+from strongroom_node.agent.commands import CommandRunner
+from strongroom_node.agent.dependencies import DependencyStore
+from strongroom_node.agent.errors import AgentFailed
+from strongroom_node.agent.login_methods import build_login_settings
+from strongroom_node.agent.metrics import AgentMetrics
+from strongroom_node.agent.options import AgentOptions, build_environment
+from strongroom_node.agent.plan import AgentPlan, load_plan
+from strongroom_node.agent.reload import merge_reloaded
+from strongroom_node.agent.renderer import Renderer
+from strongroom_node.agent.runtime import Runtime
+from strongroom_node.agent.sinks import Sink
+from strongroom_node.agent.supervisor import Supervisor
+
+_Part = Callable[[], Coroutine[None, None, None]]
+
+_log: Final = structlog.get_logger("agent")
+
+
+class Agent:
+    """An agent or proxy. It has no process-wide state; `run.py` adds signals, the log and the PID file."""
+
+    def __init__(self, plan: AgentPlan, options: AgentOptions, clock: Clock) -> None:
+        """Create the parts. Nothing is sent or written yet. Raises AgentFailed."""
+        config = plan.config
+        self.runtime = Runtime(config, clock, AgentMetrics(config.program, config.telemetry.metrics_prefix))
+        self.auth: AutoAuth | None = None
+        self.supervisor: Supervisor | None = None
+        self._options = options
+        self._renderer: Renderer | None = None
+        self._sessions: list[Session] = []
+        self._parts: list[_Part] = []
+        """Each runs as a task until the agent stops."""
+        self._milestones: list[asyncio.Event] = []
+        """What `exit_after_auth` waits for, in order."""
+        self._stopped = asyncio.Event()
+        self._exit_code = 0
+        try:
+            self._add_auto_auth(plan)
+            self._add_listeners(plan)
+        except SettingsInvalid as error:
+            raise AgentFailed(str(error)) from None
+
+    def _add_auto_auth(self, plan: AgentPlan) -> None:
+        config = plan.config.auto_auth
+        if config is None:
+            return
+        session = self._open_session(build_login_settings(config.method, plan.settings), "auto-auth")
+        self.auth = AutoAuth(self.runtime, config, session)
+        sinks = [Sink(self.runtime, sink, self.auth) for sink in config.sinks]
+        self._parts += [self.auth.run, *(sink.run for sink in sinks)]
+        self._milestones += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
+        if plan.config.program == "agent":
+            self._add_templates(plan, self.auth)
+        if plan.config.exit_after_auth and self.supervisor is None:
+            self._parts.append(self._exit_when_written)
+
+    def _add_templates(self, plan: AgentPlan, auth: AutoAuth) -> None:
+        config, environ = plan.config, self._options.environ
+        session = self._open_session(plan.settings, "templating", config.template_config.max_connections_per_host)
+        session.tokens = auth.renewer
+        store = DependencyStore(self.runtime, session, auth)
+        commands = CommandRunner(self.runtime, build_environment(config, environ))
+        if config.exec is not None:
+            self.supervisor = Supervisor(self.runtime, config.exec, environ)
+            self._parts.append(self._exit_with_child)
+        on_variables = None if self.supervisor is None else self.supervisor.update
+        self._renderer = Renderer(self.runtime, store, commands, environ, on_variables)
+        self._renderer.set_templates(plan.templates)
+        self._parts += [store.run, self._renderer.run, commands.run]
+        self._milestones += [self._renderer.complete, commands.idle]
+
+    def _add_listeners(self, plan: AgentPlan) -> None:
+        """Add the listeners, with the API proxy and the cache behind them."""
+        if plan.config.listeners:
+            raise AgentFailed("listener blocks are not supported in this version")
+
+    def _open_session(self, settings: Settings, subsystem: str, connections_max: int = 0) -> Session:
+        """Create a session without retries of its own: each part backs off by its own rules."""
+        config = self.runtime.config
+        session = Session(
+            settings._replace(retries_max=0), clock=self.runtime.clock, connections_max=connections_max or sys.maxsize
+        )
+        session.transport.keep_alive = subsystem not in config.disable_keep_alives | config.disable_idle_connections
+        self._sessions.append(session)
+        return session
+
+    async def run(self) -> int:
+        """Run until the agent is stopped or finishes, and return its exit code. Raises AgentFailed."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                tasks = [group.create_task(part()) for part in self._parts]
+                await self._stopped.wait()
+                for task in tasks:
+                    task.cancel()
+        except BaseExceptionGroup as errors:
+            raise _find_first(errors) from None
+        finally:
+            for session in self._sessions:
+                await session.close()
+        return self._exit_code
+
+    def stop(self) -> None:
+        """Stop the agent and its child process, with exit code 0. Files, the token and leases stay as they are."""
+        self._exit_code = 0
+        self._stopped.set()
+
+    def reload(self) -> AgentPlan | None:
+        """Read the configuration, templates and certificates again. After an error, change nothing and return None."""
+        plan = load_plan(self._options)
+        for notice in plan.notices:
+            _log.warning(notice)
+        for error in plan.errors:
+            _log.error("reload failed; the previous configuration stays in effect", error=error)
+        if plan.errors:
+            return None
+        config, pending = merge_reloaded(self.runtime.config, plan.config)
+        self.runtime.config = config
+        if pending:
+            _log.warning("some changes need a restart", settings=",".join(pending))
+        if self._renderer is not None and not {"templates", "env_templates"}.intersection(pending):
+            self._renderer.set_templates(plan.templates)
+        for session in self._sessions:
+            try:
+                session.transport.reload_tls()
+            except SettingsInvalid as error:
+                _log.error("cannot reload the certificates", error=str(error))
+        _log.info("configuration reloaded")
+        return plan
+
+    async def _exit_when_written(self) -> None:
+        for milestone in self._milestones:
+            await milestone.wait()
+        self._stopped.set()
+
+    async def _exit_with_child(self) -> None:
+        if self.supervisor is not None:
+            code = await self.supervisor.run()
+            if not self._stopped.is_set():
+                self._exit_code = code
+                self._stopped.set()
+
+
+def _find_first(error: BaseException) -> BaseException:
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

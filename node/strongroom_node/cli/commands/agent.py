@@ -1,0 +1,93 @@
+"""`agent`: parse the flags and pass them to the `agent` package."""
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+from strongroom_client.durations import SECOND
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.http_flags import build_client_settings
+
+if TYPE_CHECKING:
+    from strongroom_node.agent.options import AgentOptions
+
+FLAGS: Final = (
+    Flag("check", "Report every error in the configuration and its templates, and start nothing.", kind="bool"),
+    Flag("config", "A configuration file, or a directory of .hcl and .json files. May be repeated.", kind="strings"),
+    Flag("exit-after-auth", "Exit with 0 once every sink and template is written.", kind="bool"),
+    Flag("log-file", "A file to log to, in addition to standard error."),
+    Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
+    Flag(
+        "log-level",
+        "The least severe messages to log.",
+        variable="LOG_LEVEL",
+        choices=("trace", "debug", "info", "warn", "error"),
+    ),
+    Flag("log-rotate-bytes", "Rotate the log file at this size.", kind="int"),
+    Flag("log-rotate-duration", "Rotate the log file at this age.", kind="duration"),
+    Flag("log-rotate-max-files", "The number of rotated log files to keep.", kind="int"),
+)
+
+
+def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "AgentOptions":
+    from strongroom_node.agent.options import AgentOptions
+
+    flags = context.flags
+    if not flags.get_list("config"):
+        raise UsageFailed("Must specify at least one config path using -config")
+    overrides: dict[str, Any] = {
+        "log_file": flags.get_string("log-file"),
+        "log_format": flags.get_string("log-format"),
+        "log_level": flags.get_string("log-level"),
+        "log_rotate_bytes": flags.get_int("log-rotate-bytes"),
+        "log_rotate_duration": flags.get_int("log-rotate-duration") / SECOND,
+        "log_rotate_max_files": flags.get_int("log-rotate-max-files"),
+        "exit_after_auth": flags.get_bool("exit-after-auth"),
+    }
+    return AgentOptions(
+        program=program,
+        config_paths=tuple(flags.get_list("config")),
+        environ=context.environment,
+        overrides={
+            name: value for name, value in overrides.items() if value or flags.is_provided(name.replace("_", "-"))
+        },
+        parse_settings=partial(build_client_settings, flags),
+    )
+
+
+def run_program(context: Context, program: Literal["agent", "proxy"]) -> int:
+    """Load the configuration, then check it or run the agent or the proxy until it exits."""
+    from strongroom_node.agent.errors import AgentFailed
+    from strongroom_node.agent.plan import load_plan
+    from strongroom_node.agent.run import run
+
+    options = _build_options(context, program)
+    plan = load_plan(options)
+    if plan.errors or context.flags.get_bool("check"):
+        for notice in plan.notices:
+            context.streams.print_stderr(f"Warning: {notice}")
+        for error in plan.errors:
+            context.streams.print_stderr(f"Error: {error}")
+        if not plan.errors:
+            context.streams.print_line("Success! The configuration is valid.")
+        return USAGE_ERROR if plan.errors else OK
+    try:
+        return run(plan, options)
+    except AgentFailed as error:
+        raise CommandFailed(f"Error: {error}", USAGE_ERROR) from None
+
+
+AGENT: Final = Command(
+    "[options]",
+    """Starts an agent. It logs in, keeps its token valid, and delivers secrets as files or as the
+environment of a child process. It accepts the configuration of Vault Agent.
+
+    $ vault agent -config=/etc/vault/agent.hcl
+    $ vault agent -config=/etc/vault/agent.hcl -check
+
+To generate a configuration from existing secrets, see "vault agent generate-config -h".""",
+    partial(run_program, program="agent"),
+    flags=FLAGS,
+)

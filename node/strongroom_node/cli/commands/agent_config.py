@@ -1,0 +1,163 @@
+"""`agent generate-config`: write a configuration that passes KV secrets to a program as environment variables."""
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from strongroom_client.environment import variable
+from strongroom_client.files import write_atomically
+from strongroom_client.request import clean_path
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.kv_path import KVPath, find_kv_mount
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.http_flags import build_client_settings
+
+_FILE_ERROR: Final = 3
+_CONFIG: Final = """\
+auto_auth {{
+  method {{
+    type = "token_file"
+
+    config {{
+      token_file_path = {token_path}
+    }}
+  }}
+}}
+
+template_config {{
+  static_secret_render_interval = "5m"
+  exit_on_retry_failure         = true
+}}
+
+vault {{
+  address = {address}
+{ca_cert}}}
+
+{templates}
+exec {{
+  command                   = [{command}]
+  restart_on_secret_changes = "always"
+  restart_stop_signal       = "SIGTERM"
+}}
+"""
+_TEMPLATE: Final = """\
+env_template {name} {{
+  contents             = {contents}
+  error_on_missing_key = true
+}}
+"""
+
+
+def _generate_config(context: Context) -> int:
+    config_type = context.flags.get_string("type")
+    if config_type != "env-template":
+        problem = (
+            f'"{config_type}" is not a supported configuration type' if config_type else "Please specify a -type flag"
+        )
+        raise UsageFailed(f'{problem}; currently only -type="env-template" is supported.')
+    if not context.flags.get_list("path"):
+        raise UsageFailed("Please specify at least one secret with -path.")
+    try:
+        command = shlex.split(context.flags.get_string("exec")) or ["env"]
+    except ValueError as error:
+        raise UsageFailed(f"Invalid -exec: {error}") from None
+    settings = build_client_settings(context.flags, context.environment)
+    home = context.environment.get("HOME") or Path.home()
+    text = _CONFIG.format(
+        token_path=_quote_hcl(variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
+        address=_quote_hcl(settings.address),
+        ca_cert=f"  ca_cert = {_quote_hcl(str(Path(settings.ca_cert).absolute()))}\n" if settings.ca_cert else "",
+        templates="".join(_build_templates(context)),
+        command=", ".join(map(_quote_hcl, command)),
+    )
+    path = context.arguments[0] if context.arguments else "agent.hcl"
+    try:
+        write_atomically(path, text.encode(), 0o644)
+    except OSError as error:
+        raise CommandFailed(f'Could not create configuration file "{path}": {error.strerror}', _FILE_ERROR) from None
+    context.streams.print_line(f'Successfully generated "{path}" configuration file!')
+    context.streams.print_stderr(
+        "Warning: the generated file uses 'token_file' authentication method, "
+        "which is not suitable for production environments."
+    )
+    return OK
+
+
+def _build_templates(context: Context) -> Iterator[str]:
+    """Yield an `env_template` for each field of each secret. Variables that would share a name get a number."""
+    names: set[str] = set()
+    for secret in dict.fromkeys(secret for path in context.flags.get_list("path") for secret in _expand(context, path)):
+        path, prefix = (
+            (secret.build_v2_path("data"), ".Data.data") if secret.version == 2 else (secret.v1_path, ".Data")
+        )
+        data = context.call(f'Error: could not read secret at "{path}"', "GET", path).data()
+        for field in sorted((data.get("data") or {}) if secret.version == 2 else data):
+            name = base = "_".join(re.findall(r"[^\W_]+", f"{secret.key.rpartition('/')[2]} {field}")).upper() or "_"
+            number = 1
+            while name in names:
+                number += 1
+                name = f"{base}_{number}"
+            names.add(name)
+            is_identifier = field.isascii() and field.isidentifier()
+            value = f"{prefix}.{field}" if is_identifier else f"index {prefix} {_quote(field)}"
+            contents = f"{{{{ with secret {_quote(path)} }}}}{{{{ {value} }}}}{{{{ end }}}}"
+            yield _TEMPLATE.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
+
+
+def _expand(context: Context, argument: str) -> Iterator[KVPath]:
+    """Yield the secret at a path, or every secret below a path that ends in `/*`."""
+    path = clean_path(argument)
+    is_tree, path = path.endswith("/*"), path.removesuffix("/*")
+    if "*" in path:
+        reason = "cannot contain '*' wildcard characters except as the last element of the path"
+        raise CommandFailed(f'Error: the path "{argument}" {reason}', SERVER_ERROR)
+    mount, version = find_kv_mount(context, path)
+    mount = mount or path.partition("/")[0]
+    key = path[len(mount) :].strip("/")
+    if version == 2 and key.partition("/")[0] in ("data", "metadata"):
+        key = key.partition("/")[2]
+    secret = KVPath(mount, key, version)
+    yield from _walk(context, secret) if is_tree else (secret,)
+
+
+def _walk(context: Context, directory: KVPath) -> Iterator[KVPath]:
+    path = directory.build_v2_path("metadata") if directory.version == 2 else directory.v1_path
+    listing = context.call(f'Error: could not list "{path}"', "GET", path, query={"list": "true"}).data()
+    for name in sorted(listing.get("keys") or ()):
+        child = directory._replace(key=f"{directory.key}/{name}".strip("/"))
+        yield from _walk(context, child) if name.endswith("/") else (child,)
+
+
+def _quote(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)
+
+
+def _quote_hcl(text: str) -> str:
+    """Quote a string for HCL, in which `${` would start an interpolation that keeps its escapes."""
+    return _quote(text).replace("${", "\\u0024{")
+
+
+GENERATE_CONFIG: Final = Command(
+    "[options] [path/to/config.hcl]",
+    """Generates an agent configuration that starts a program with KV secrets in its environment.
+Each field becomes a variable named after the secret and the field. The file is agent.hcl by default.
+
+    $ vault agent generate-config -type=env-template -exec="./my-app arg1" -path="secret/my-app/*"
+
+The configuration logs in with the token that "vault login" stored. Change that for production.""",
+    _generate_config,
+    flags=(
+        Flag("exec", "The command that the agent runs.", default="env"),
+        Flag(
+            "path", "A KV secret, or a path that ends in /* for all secrets below it. May be repeated.", kind="strings"
+        ),
+        Flag("type", 'The type of configuration; only "env-template" exists.', choices=("env-template",)),
+    ),
+    arguments_max=1,
+    completes="files",
+)

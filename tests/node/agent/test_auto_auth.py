@@ -1,0 +1,99 @@
+"""Auto-auth logs in with each method, backs off, and keeps its token valid."""
+
+import pytest
+from support.agents import running_agent
+from support.client_clock import ManualClock
+
+from strongroom_node.agent.config.methods import METHODS
+from strongroom_node.agent.config.schema import MethodConfig
+from strongroom_node.agent.errors import AgentFailed
+from strongroom_node.agent.login_methods import build_login_method
+
+pytestmark = pytest.mark.usefixtures("log")
+
+
+def build_auto_auth(app, method: str, config: str, more: str = "") -> str:
+    return (
+        f'auto_auth {{\n method "{method}" {{\n mount_path = "auth/{app.name}-2"\n config = {{\n {config}\n}}\n}}\n'
+        f"{app.sink()} {more}\n}}"
+    )
+
+
+@pytest.mark.parametrize("method", METHODS)
+def test_every_method_of_the_configuration_can_be_built(method):
+    settings = {name: "x" if setting.is_required else setting.default for name, setting in METHODS[method].items()}
+    assert callable(build_login_method(MethodConfig(type=method, mount_path="auth/x", settings=settings)).log_in)
+
+
+async def test_a_password_file_is_removed_and_remembered(app):
+    app.write(f"sys/auth/{app.name}-2", type="userpass")
+    app.write(f"auth/{app.name}-2/users/ann", password="MARKED", token_ttl=600, token_max_ttl=600)
+    (app.directory / "password").write_bytes(b"MARKED\r\n")
+    config = f'username = "ann"\n password_file_path = "{app.directory}/password"'
+    async with running_agent(app.configure(build_auto_auth(app, "userpass", config)), ManualClock()) as agent:
+        await agent.wait_for(lambda: app.read("token"))
+        first = app.read("token")
+        assert app.read("password") is None
+        app.write("auth/token/revoke", token=first)
+        await agent.wait_for(lambda: app.read("token") != first, step=50)  # noticed at the renewal
+
+
+async def test_a_new_token_file_is_adopted_with_reauth(app):
+    tokens = [app.write("auth/token/create", policies=["default"])["auth"]["client_token"] for _ in range(2)]
+    (app.directory / "source").write_text(tokens[0])
+    config = f'token_file_path = "{app.directory}/source"'
+    auto_auth = build_auto_auth(app, "token_file", config, "enable_reauth_on_new_credentials = true")
+    async with running_agent(app.configure(auto_auth), ManualClock()) as agent:
+        await agent.wait_for(lambda: app.read("token") == tokens[0])
+        (app.directory / "source").write_text(tokens[1] + "\n")
+        await agent.wait_for(lambda: app.read("token") == tokens[1], step=1)
+
+
+async def test_the_token_is_renewed_at_two_thirds_of_its_ttl(app):
+    clock = ManualClock()
+    async with running_agent(app.configure(), clock) as agent:
+        await agent.wait_for(lambda: app.read("token"))
+        await clock.skip(24_000)
+        await agent.wait_for(lambda: app.write("auth/token/lookup", token=app.read("token")).get("last_renewal_time"))
+        assert (agent.metric("auth.success"), agent.metric("authenticated")) == (1, 1)
+
+
+async def test_failed_logins_back_off_until_a_new_credential_appears(app):
+    secret_id = app.read("secret-id")
+    (app.directory / "secret-id").write_text("MARKED")
+    clock = ManualClock()
+    auto_auth = app.auto_auth(app.sink(), method='min_backoff = "100s"\n max_backoff = "300s"')
+    async with running_agent(app.configure(auto_auth), clock) as agent:
+        for delay in (100, 200, 300):  # a fifth failure would lock the role out
+            await clock.skip(delay)
+        await agent.wait_for(lambda: agent.metric("auth.failure") == 4)
+        assert agent.metric("authenticated") == 0
+        (app.directory / "secret-id").write_text(secret_id)
+        await clock.skip(1)
+        await agent.wait_for(lambda: app.read("token"))
+
+
+async def test_after_a_restart_the_error_names_the_option_that_removed_the_secret_id(app):
+    config = app.configure(app.auto_auth(app.sink(), method="exit_on_err = true", config=""), "exit_after_auth = true")
+    async with running_agent(config) as agent:
+        assert await agent.task == 0
+    async with running_agent(config) as agent:
+        with pytest.raises(AgentFailed, match="remove_secret_id_file_after_reading"):
+            await agent.task
+
+
+async def test_a_used_wrapped_secret_id_warns_once_and_waits_for_a_new_one(app, log):
+    path = f"{app.role_path}/secret-id"
+
+    def wrap() -> str:
+        token = app.root.with_settings(wrap_ttl="5m").call("PUT", path, {}).envelope().wrap_info["token"]
+        (app.directory / "secret-id").write_text(token)
+        return token
+
+    app.write("sys/wrapping/unwrap", token=wrap())
+    auto_auth = app.auto_auth(app.sink(), config=f'secret_id_response_wrapping_path = "{path}"')
+    async with running_agent(app.configure(auto_auth), ManualClock()) as agent:
+        await agent.wait_for(lambda: agent.metric("auth.failure") >= 3, step=1)
+        wrap()
+        await agent.wait_for(lambda: app.read("token"), step=1)
+    assert log.getvalue().count("someone else may have read it") == 1

@@ -1,0 +1,194 @@
+"""Each kind of dependency stays fresh, through revocations and outages."""
+
+import asyncio
+import time
+from collections import Counter
+
+import pytest
+from support.agents import running_agent
+from support.client_clock import ManualClock
+from support.loopback import LoopbackServer
+
+from strongroom_client.backoff import REQUEST_BACKOFF
+from strongroom_client.clock import SystemClock
+
+pytestmark = pytest.mark.usefixtures("log")
+
+
+def add_leased_secret(app) -> str:
+    """Return a template that prints a lease ID. SSH one-time passwords have leases and need no external system."""
+    app.write(f"sys/mounts/{app.name}/ssh", type="ssh", config={"default_lease_ttl": "1000s"})
+    app.write(f"{app.name}/ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
+    return f'{{{{ with secret "{app.name}/ssh/creds/app" "ip=127.0.0.1" }}}}{{{{ .LeaseID }}}}{{{{ end }}}}'
+
+
+def add_pki(app) -> str:
+    app.write(f"sys/mounts/{app.name}/pki", type="pki")
+    app.write(f"{app.name}/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="100h")
+    app.write(f"{app.name}/pki/roles/app", allow_any_name=True, key_type="ec", ttl="1h")
+    return f'pkiCert "{app.name}/pki/issue/app" "common_name=app.test"'
+
+
+async def wait_for_new(agent, app, name, old=None, step=0.0):
+    await agent.wait_for(lambda: app.read(name) not in (None, old), step)
+    return app.read(name)
+
+
+async def test_a_revoked_lease_is_replaced(app):
+    async with running_agent(app.configure(app.template("out", add_leased_secret(app)))) as agent:
+        first = await wait_for_new(agent, app, "out")
+        app.write("sys/leases/revoke", lease_id=first)
+        second = await wait_for_new(agent, app, "out", first)
+        assert app.write("sys/leases/lookup", lease_id=second)["ttl"] > 0
+
+
+async def test_a_revoked_token_is_replaced_with_its_leases(app):
+    app.put("a", "MARKED-1")
+    config = app.configure(app.template("lease", add_leased_secret(app)), app.template("static", app.value_of("a")))
+    async with running_agent(config) as agent:
+        lease, token = await wait_for_new(agent, app, "lease"), await wait_for_new(agent, app, "token")
+        app.write("auth/token/revoke", token=token)
+        assert app.write("auth/token/lookup", token=await wait_for_new(agent, app, "token", token))["ttl"] > 0
+        await wait_for_new(agent, app, "lease", lease)
+        app.put("a", "MARKED-2")
+        await agent.wait_for(lambda: app.read("static") == "MARKED-2")
+
+
+async def test_a_lease_is_kept_when_another_secret_changes_and_replaced_at_the_threshold(app):
+    app.put("a", "1")
+    clock = ManualClock(jitter=0.5)
+    config = app.configure(
+        app.template("out", f"{add_leased_secret(app)} {app.value_of('a')}"),
+        "template_config { lease_renewal_threshold = 0.5 }",
+    )
+    async with running_agent(config, clock) as agent:
+        lease = (await wait_for_new(agent, app, "out", step=0.01)).split()[0]
+        app.put("a", "2")
+        await agent.wait_for(lambda: app.read("out") == f"{lease} 2", step=0.01)
+        clock.advance(500)
+        await wait_for_new(agent, app, "out", f"{lease} 2", step=0.01)
+        assert len(app.root.call("LIST", f"sys/leases/lookup/{app.name}/ssh/creds/app/").data()["keys"]) == 2
+
+
+class WallClock(ManualClock):
+    """A manual clock that starts at the real time, which certificates use."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._offset = time.time() - self.now
+
+    def time(self) -> float:
+        return self._offset + self.now
+
+
+async def test_a_certificate_is_reused_after_a_restart_and_replaced_before_it_expires(app):
+    key_file = f'{{{{ .Key | writeToFile "{app.directory}/key" "" "" "0600" }}}}'
+    config = app.configure(app.template("cert", f"{{{{ with {add_pki(app)} }}}}{{{{ .Cert }}}}{key_file}{{{{ end }}}}"))
+    async with running_agent(config) as agent:
+        certificate, key = await wait_for_new(agent, app, "cert"), app.read("key")
+    assert "PRIVATE KEY" in key
+    clock = WallClock()
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(agent.agent._renderer.complete.is_set, step=0.05)
+        assert (app.read("cert"), app.read("key")) == (certificate, key)
+        clock.advance(3300)
+        await wait_for_new(agent, app, "cert", certificate, step=0.05)
+        assert app.read("key") not in ("", key)
+
+
+async def test_a_rejected_write_does_not_log_its_arguments(app, log):
+    contents = f'{{{{ {add_pki(app)} "ip_sans=MARKED" }}}}'
+    async with running_agent(app.configure(app.template("cert", contents))) as agent:
+        await agent.wait_for(lambda: agent.metric("template.stale") == 1)
+    assert "status 400" in log.getvalue()
+
+
+async def test_a_kv_write_is_sent_once(app):
+    contents = f'{{{{ with secret "secret/{app.name}/new" "a=MARKED" }}}}{{{{ .Data.version }}}}{{{{ end }}}}'
+    app.put("a", "1")
+    config = app.configure(app.template("out", contents + app.value_of("a")), "template_config { watch = false }")
+    async with running_agent(config, ManualClock()) as agent:
+        await agent.wait_for(lambda: app.read("out") == "11", step=0.05)
+        app.put("a", "2")
+        assert await wait_for_new(agent, app, "out", "11", step=50) == "12"
+
+
+async def test_without_the_watch_a_secret_is_polled(app):
+    app.put("a", "1")
+    clock = ManualClock()
+    config = app.configure(app.template("out", app.value_of("a")), "template_config { watch = false }")
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(lambda: app.read("out") == "1", step=0.01)
+        started = clock.now
+        app.put("a", "2")
+        await agent.wait_for(lambda: app.read("out") == "2", step=10)
+        assert clock.now - started >= 250
+
+
+async def test_a_local_file_is_polled(app):
+    (app.directory / "in").write_text("1")
+    config = app.configure(app.template("out", f'{{{{ file "{app.directory}/in" }}}}'))
+    async with running_agent(config, ManualClock()) as agent:
+        await agent.wait_for(lambda: app.read("out") == "1", step=0.5)
+        (app.directory / "in").write_text("2")
+        await agent.wait_for(lambda: app.read("out") == "2", step=0.5)
+
+
+async def test_files_are_untouched_by_an_outage_of_an_hour_and_updated_afterwards(app, relay, log):
+    app.put("a", "MARKED-1")
+    clock = ManualClock()
+    templates = app.template("static", app.value_of("a")), app.template("lease", add_leased_secret(app))
+    async with running_agent(app.configure(*templates, address=f"http://{relay.address}"), clock) as agent:
+        await agent.wait_for(lambda: app.read("static") and app.read("lease") and app.read("token"), step=0.05)
+        files = [app.directory / name for name in ("static", "lease", "token")]
+        before = [(path.stat().st_ino, path.read_text()) for path in files]
+        await relay.close()
+        app.put("a", "MARKED-2")
+        started = clock.now
+        await agent.wait_for(lambda: clock.now - started >= 3600 and "has expired" in log.getvalue(), step=60)
+        assert [(path.stat().st_ino, path.read_text()) for path in files] == before
+        assert agent.metric("template.stale") == 2
+        await relay.open()
+        await agent.wait_for(lambda: app.read("static") == "MARKED-2" and app.read("lease") != before[1][1], step=1)
+        assert agent.metric("auth.success") == 1
+    assert log.getvalue().count("the rendered secret has expired") == 1
+
+
+def test_ten_thousand_agents_stay_under_a_thousand_requests_per_second_in_an_outage():
+    """The outage starts for all at once. After their first minute, the backoff has reached its cap."""
+    random, requests = SystemClock().random, Counter()
+    for _ in range(10_000):
+        at, failures = 0.0, 0
+        while at < 150:
+            failures += 1
+            at += REQUEST_BACKOFF.compute_delay(failures, random())
+            requests[int(at)] += 1
+    assert max(count for second, count in requests.items() if second >= 60) < 1000
+
+
+@pytest.mark.parametrize(
+    ("status", "header", "delay"), [(429, "Retry-After: 17", 17), (503, "A: b", 0.25), (412, "A: b", 0.05)]
+)
+async def test_a_busy_server_is_retried_after_the_right_delay(app, relay, status, header, delay):
+    app.put("a", "MARKED")
+    rejections = [f"HTTP/1.1 {status} Busy\r\n{header}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n".encode()]
+
+    async def reject_first_read(reader, writer):
+        first = await reader.read(65536)
+        if first.startswith(b"GET /v1/secret/") and rejections:
+            writer.write(rejections.pop())
+            return await writer.drain()
+        upstream_reader, upstream = await asyncio.open_connection("127.0.0.1", relay.port)
+        upstream.write(first)
+        try:
+            await asyncio.gather(relay._pass(reader, upstream), relay._pass(upstream_reader, writer))
+        finally:
+            upstream.close()
+
+    clock = ManualClock()
+    async with LoopbackServer(reject_first_read) as proxy:
+        blocks = app.template("out", app.value_of("a")), 'disable_keep_alives = ["templating"]'
+        async with running_agent(app.configure(*blocks, address=f"http://127.0.0.1:{proxy.port}"), clock) as agent:
+            await clock.skip(delay)
+            await agent.wait_for(lambda: app.read("out") == "MARKED", step=0.01)
+    assert not rejections

@@ -1,0 +1,220 @@
+"""Templates reach their files, and no failure damages a file or affects another template."""
+
+import errno
+import os
+import stat
+
+import pytest
+from support.agents import running_agent
+from support.client_clock import ManualClock
+
+from strongroom_node.agent.errors import AgentFailed
+
+pytestmark = pytest.mark.usefixtures("log")
+
+EXIT_ON_FAILURE = "template_config { exit_on_retry_failure = true }"
+
+
+def count_runs(app) -> str:
+    return f'command = "echo run >> {app.directory}/runs"'
+
+
+async def test_each_change_arrives_through_the_watch(app):
+    app.put("a", "MARKED-0")
+    async with running_agent(app.configure(app.template("out/a", app.value_of("a"), 'perms = "0400"'))) as agent:
+        for number in range(3):
+            app.put("a", f"MARKED-{number}")
+            await agent.wait_for(lambda: app.read("out/a") == f"MARKED-{number}")
+    assert stat.S_IMODE((app.directory / "out/a").stat().st_mode) == 0o400
+
+
+async def test_a_listing_and_the_secrets_that_it_names_are_followed(app):
+    app.put("team/a", "1")
+    contents = (
+        f'{{{{ range secrets "secret/{app.name}/team" }}}}{{{{ with secret (print "secret/{app.name}/team/" .) }}}}'
+        "{{ .Data.data.value }}{{ end }}{{ end }}"
+    )
+    async with running_agent(app.configure(app.template("out", contents))) as agent:
+        await agent.wait_for(lambda: app.read("out") == "1")
+        app.put("team/b", "2")
+        await agent.wait_for(lambda: app.read("out") == "12")
+
+
+async def test_a_shared_command_runs_once_and_not_again_after_a_restart(app):
+    app.put("a", "MARKED")
+    templates = [app.template(name, app.value_of("a"), count_runs(app)) for name in ("one", "two")]
+    config = app.configure(*templates, "exit_after_auth = true")
+    inodes = []
+    for _ in range(2):
+        async with running_agent(config) as agent:
+            assert await agent.task == 0
+        assert (app.read("one"), app.read("two"), app.read("runs")) == ("MARKED", "MARKED", "run\n")
+        inodes.append((app.directory / "one").stat().st_ino)
+    assert inodes[0] == inodes[1]
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        ('command = "exit 3"', "exit status 3"),
+        ('command = "/no/such/program"', "No such file"),
+        ('exec {\n command = ["sleep", "600"]\n timeout = "10ms"\n}', "did not finish in 0.01s"),
+    ],
+)
+async def test_a_failed_command_keeps_the_file_and_runs_again_on_the_next_change(app, log, command, reason):
+    app.put("a", "MARKED-1")
+    async with running_agent(app.configure(app.template("out", app.value_of("a"), command))) as agent:
+        await agent.wait_for(lambda: agent.metric("command.failure") == 1)
+        assert app.read("out") == "MARKED-1"
+        app.put("a", "MARKED-2")
+        await agent.wait_for(lambda: agent.metric("command.failure") == 2)
+    assert reason in log.getvalue()
+
+
+async def test_a_command_gets_the_filtered_environment(app):
+    command = f"""exec {{
+      command = "echo $KEPT,$DROPPED,$ADDED,$VAULT_ADDR > {app.directory}/env"
+      env {{
+        denylist = ["DROP*"]
+        custom   = ["ADDED=a=b"]
+      }}
+    }}"""
+    config = app.configure(app.template("out", "text", command), "exit_after_auth = true")
+    async with running_agent(config, KEPT="1", DROPPED="1") as agent:
+        assert await agent.task == 0
+    assert app.read("env") == f"1,,a=b,{app.address}\n"
+
+
+async def test_wait_holds_a_change_back(app):
+    app.put("a", "1")
+    clock = ManualClock()
+    config = app.configure(
+        app.template("slow", app.value_of("a"), 'wait = "1h"'), app.template("fast", app.value_of("a"))
+    )
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(lambda: app.read("fast") == "1", step=0.05)
+        assert app.read("slow") is None
+        clock.advance(3600)
+        await agent.wait_for(lambda: app.read("slow") == "1")
+
+
+async def test_a_deleted_secret_keeps_its_file_until_it_is_recreated(app, log):
+    app.put("a", "MARKED-1")
+    clock = ManualClock()
+    async with running_agent(app.configure(app.template("out", app.value_of("a"))), clock) as agent:
+        await agent.wait_for(lambda: app.read("out") == "MARKED-1", step=0.05)
+        app.delete("a")
+        await agent.wait_for(lambda: agent.metric("template.stale") == 1)
+        await clock.skip(0.25)
+        await clock.skip(0.5)
+        assert app.read("out") == "MARKED-1"
+        app.put("a", "MARKED-2")
+        await agent.wait_for(lambda: agent.metric("template.stale") == 0)  # while the clock stands still
+        await agent.wait_for(lambda: app.read("out") == "MARKED-2", step=0.05)
+        assert "MARKED" not in agent.metrics
+    assert log.getvalue().count("cannot fetch a secret") == 1
+
+
+async def test_a_forbidden_secret_keeps_its_file_and_the_token(app):
+    app.put("a", "MARKED-1")
+    async with running_agent(app.configure(app.template("out", app.value_of("a")))) as agent:
+        await agent.wait_for(lambda: app.read("out") == "MARKED-1")
+        app.set_policy('["deny"]')
+        app.put("a", "MARKED-2")
+        await agent.wait_for(lambda: agent.metric("template.stale") == 1)
+        assert app.read("out") == "MARKED-1"
+        app.set_policy('["read"]')
+        await agent.wait_for(lambda: app.read("out") == "MARKED-2")
+        assert agent.metric("auth.success") == 1
+
+
+async def test_a_failing_template_writes_nothing_and_does_not_affect_another(app, log):
+    app.put("a", "MARKED")
+    failing = (
+        f'MARKED text {{{{ with secret "secret/{app.name}/a" }}}}'
+        f'{{{{ .Data.data.value | writeToFile "{app.directory}/extra" "" "" "0600" }}}}'
+        "{{ .Data.data.value.missing }}{{ end }}"
+    )
+    config = app.configure(app.template("bad", failing), app.template("good", app.value_of("a")))
+    async with running_agent(config) as agent:
+        await agent.wait_for(lambda: app.read("good") == "MARKED" and agent.metric("template.stale") == 1)
+    assert (app.read("bad"), app.read("extra")) == (None, None)
+    assert f"{config}:" in log.getvalue()
+
+
+async def test_a_template_may_discover_dependencies_only_sixteen_times(app):
+    (app.directory / "in").write_text("1")
+    contents = "".join(f'{{{{ with file "{app.directory}/{"./" * depth}in" }}}}' for depth in range(17))
+    contents += "{{ end }}" * 17
+    async with running_agent(app.configure(app.template("out", contents), EXIT_ON_FAILURE)) as agent:
+        with pytest.raises(AgentFailed, match="after 16 evaluations"):
+            await agent.task
+
+
+async def test_appended_writes_form_one_file(app):
+    writes = "".join(
+        f'{{{{ "{text}" | writeToFile "{app.directory}/{path}" "" "" "0600" {flags} }}}}'
+        for text, path, flags in (("a", "d/x", ""), ("b", "d/x", '"append"'), ("c", "y", '"append"'))
+    )
+    (app.directory / "y").write_text("old")
+    for _ in range(2):
+        async with running_agent(app.configure(app.template("out", writes), "exit_after_auth = true")) as agent:
+            assert await agent.task == 0
+        assert (app.read("d/x"), app.read("y")) == ("ab", "oldc")
+
+
+async def test_a_full_disk_keeps_the_old_file_and_is_retried(app, monkeypatch, log):
+    app.put("a", "MARKED-1")
+    config = app.configure(app.template("full/out", app.value_of("a")), app.template("other", app.value_of("a")))
+    sync = os.fsync
+
+    def fail_in_full_directory(descriptor):
+        if "/full/" in os.readlink(f"/proc/self/fd/{descriptor}"):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        sync(descriptor)
+
+    async with running_agent(config) as agent:
+        await agent.wait_for(lambda: app.read("full/out") == "MARKED-1")
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "fsync", fail_in_full_directory)
+            app.put("a", "MARKED-2")
+            await agent.wait_for(lambda: app.read("other") == "MARKED-2" and agent.metric("template.stale") == 1)
+            await agent.wait_for(lambda: os.listdir(app.directory / "full") == ["out"])
+            assert app.read("full/out") == "MARKED-1"
+        await agent.wait_for(lambda: app.read("full/out") == "MARKED-2" and agent.metric("template.stale") == 0)
+    assert "No space left on device" in log.getvalue()
+
+
+async def test_a_missing_directory_is_retried_and_a_deleted_file_is_restored(app):
+    config = app.configure(app.template("later/out", "text", "create_dest_dirs = false"))
+    async with running_agent(config, ManualClock()) as agent:
+        await agent.wait_for(lambda: agent.metric("template.stale") == 1, step=0.1)
+        (app.directory / "later").mkdir()
+        await agent.wait_for(lambda: app.read("later/out") == "text", step=1)
+        (app.directory / "later/out").unlink()
+        await agent.wait_for(lambda: app.read("later/out") == "text", step=100)
+
+
+async def test_exit_on_retry_failure_gives_up_on_a_missing_secret(app):
+    config = app.configure(
+        app.template("out", app.value_of("none")), EXIT_ON_FAILURE, vault="retry { num_retries = 1 }"
+    )
+    async with running_agent(config) as agent:
+        with pytest.raises(AgentFailed, match=r"failed 2 times: .*status 404"):
+            await agent.task
+
+
+async def test_a_reload_applies_templates_and_ignores_an_invalid_configuration(app, log):
+    source = app.directory / "a.tpl"
+    source.write_text("one")
+    template = f'template {{\n source = "{source}"\n destination = "{app.directory}/out"\n}}'
+    async with running_agent(app.configure(template)) as agent:
+        await agent.wait_for(lambda: app.read("out") == "one")
+        source.write_text("\n{{ end }}")
+        assert agent.agent.reload() is None
+        assert f"{source}:2" in log.getvalue()
+        source.write_text("two")
+        app.configure(template, app.template("added", "three"), 'pid_file = "pid"')
+        agent.agent.reload()
+        await agent.wait_for(lambda: (app.read("out"), app.read("added")) == ("two", "three"))
+    assert "some changes need a restart: settings=pid_file\n" in log.getvalue()

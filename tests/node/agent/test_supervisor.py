@@ -1,0 +1,97 @@
+"""The child process of `exec`: when it starts, restarts and stops, and what the agent exits with."""
+
+import asyncio
+import json
+import os
+import signal
+
+import pytest
+from support.agents import running_agent
+from support.client_clock import ManualClock
+
+from strongroom_node.agent.errors import AgentFailed
+
+pytestmark = pytest.mark.usefixtures("log")
+
+LOOP = 'echo "start $INHERITED $VALUE" >> events; while :; do sleep 0.05; done'
+
+
+def configure(app, script: str, more: str = ""):
+    app.put("a", "MARKED-0")
+    command = json.dumps(["sh", "-c", f"cd {app.directory}; echo $$ > pid; {script}"])
+    variable = f'env_template "VALUE" {{ contents = {json.dumps(app.value_of("a"))} }}'
+    return app.configure(variable, f"exec {{\n command = {command}\n {more}\n}}")
+
+
+def list_events(app) -> list[str]:
+    return (app.read("events") or "").splitlines()
+
+
+async def test_ten_changes_within_a_second_cause_one_restart(app):
+    config = configure(app, f"trap 'echo stop >> events; exit 9' HUP; {LOOP}", 'restart_stop_signal = "SIGHUP"')
+    clock = ManualClock()
+    async with running_agent(config, clock, INHERITED="yes") as agent:
+        await clock.skip(0.1)
+        await agent.wait_for(lambda: list_events(app) == ["start yes MARKED-0"])
+        for number in range(1, 11):
+            app.put("a", f"MARKED-{number}")
+            await clock.skip(0.1)
+            await agent.wait_for(lambda: agent.metric("template.rendered") == number + 1)
+        assert agent.metric("exec.restart") == 0
+        await clock.skip(2)
+        await agent.wait_for(lambda: list_events(app)[1:] == ["stop", "start yes MARKED-10"])
+    assert list_events(app)[3:] == ["stop"]  # and the agent exited with 0, although the child did with 9
+
+
+async def test_a_child_that_ignores_the_stop_signal_is_killed_after_thirty_seconds(app):
+    clock = ManualClock()
+    async with running_agent(configure(app, f"trap '' TERM; {LOOP}"), clock) as agent:
+        await agent.wait_for(lambda: list_events(app), step=0.05)
+        app.put("a", "MARKED-1")
+        for seconds in (0.1, 2, 30):
+            await clock.skip(seconds)
+        await agent.wait_for(lambda: len(list_events(app)) == 2)
+        agent.agent.stop()
+        await clock.skip(30)
+        assert await agent.task == 0
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(app.read("pid")), 0)
+
+
+async def test_never_keeps_the_child_and_signals_are_forwarded(app):
+    config = configure(app, f"trap 'echo usr1 >> events' USR1; {LOOP}", 'restart_on_secret_changes = "never"')
+    clock = ManualClock()
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(lambda: list_events(app), step=0.05)
+        app.put("a", "MARKED-1")
+        await agent.wait_for(lambda: agent.metric("template.rendered") == 2, step=0.05)
+        clock.advance(60)
+        await asyncio.sleep(0)
+        agent.agent.supervisor.forward_signal(signal.SIGUSR1)
+        await agent.wait_for(lambda: list_events(app) == ["start  MARKED-0", "usr1"])
+        assert agent.metric("exec.restart") == 0
+
+
+@pytest.mark.parametrize(("script", "code"), [("exit 0", 0), ("exit 7", 7), ("kill -KILL $$", 255)])
+async def test_the_agent_exits_with_the_code_of_the_child(app, script, code):
+    config = configure(app, f"echo $VALUE; {script}", f'child_process_stdout = "{app.directory}/stdout"')
+    async with running_agent(config) as agent:
+        assert await agent.task == code
+    assert app.read("stdout") == "MARKED-0\n"
+
+
+async def test_the_child_waits_for_every_variable(app):
+    config = configure(app, 'echo "$VALUE $LATE" > events')
+    config.write_text(f'{config.read_text()}\nenv_template "LATE" {{ contents = {json.dumps(app.value_of("late"))} }}')
+    async with running_agent(config) as agent:
+        await agent.wait_for(lambda: agent.metric("template.rendered") == 1 and agent.metric("template.stale") == 1)
+        app.put("late", "1")
+        assert await agent.task == 0
+    assert list_events(app) == ["MARKED-0 1"]
+
+
+async def test_a_missing_program_is_an_error(app):
+    config = app.configure('env_template "A" { contents = "MARKED" }', 'exec { command = ["/no/such/program"] }')
+    async with running_agent(config) as agent:
+        with pytest.raises(AgentFailed, match="/no/such/program: No such file"):
+            await agent.task
