@@ -16,6 +16,7 @@ PROGRAMS = {
     "profile": "benchmarks.macro.profile",
     "report": "benchmarks.report.run",
     "scale": "benchmarks.macro.scale",
+    "search": "benchmarks.macro.search",
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",
 }

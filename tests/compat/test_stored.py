@@ -87,3 +87,9 @@ def test_records_of_a_cluster(path):
     found = msgspec.msgpack.decode(RECORDS[path], type=kind)
     assert found
     assert expected is None or has_all(msgspec.to_builtins(found), expected)
+
+
+async def test_leases_of_the_first_release_have_owners(old):
+    owners = (await old.ask("list", "sys/leases/owners")).data["key_info"]
+    assert "unknown" not in owners
+    assert sum(owner["leases"] for owner in owners.values()) == sum(path.startswith("lease/id/") for path in RECORDS)

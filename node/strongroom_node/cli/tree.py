@@ -21,6 +21,7 @@ _AUDIT = CommandGroup(
     {
         "disable": _make_leaf("audit:DISABLE", "Disables an audit device"),
         "enable": _make_leaf("audit:ENABLE", "Enables an audit device"),
+        "find": _make_leaf("audit_find:FIND", "Shows who accessed a path"),
         "list": _make_leaf("audit:LIST", "Lists enabled audit devices"),
         "verify": _make_leaf("audit_verify:VERIFY", "Shows what was changed in an audit log"),
     },
@@ -69,8 +70,10 @@ _LEASE = CommandGroup(
     "Looks up, renews and revokes the leases of secrets.",
     {
         "lookup": _make_leaf("lease:LOOKUP", "Looks up a lease"),
+        "owners": _make_leaf("lease_owners:OWNERS", "Counts leases by application"),
         "renew": _make_leaf("lease:RENEW", "Renews the lease of a secret"),
         "revoke": _make_leaf("lease:REVOKE", "Revokes leases and secrets"),
+        "revoke-owner": _make_leaf("lease_owners:REVOKE_OWNER", "Revokes the leases of an application"),
     },
 )
 _NAMESPACE = CommandGroup(

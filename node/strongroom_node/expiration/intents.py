@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease, Making, encode_lease, new_lease_id
+from strongroom_node.expiration.owners import describe_origin
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.request import Request
@@ -69,6 +70,7 @@ def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -
         last_moment=last_moment,
         renewable=secret.renewable,
         due=ends,
+        batch_origin=describe_origin(owner) if owner.type == "batch" else None,
     )
     return lease, granted.warnings
 

@@ -85,6 +85,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The mount's name for the external system that holds the secret; empty if the mount has only one."""
     is_held: bool = False
     """Whether the lease is due but waiting for its system, which is unreachable or overloaded."""
+    batch_origin: tuple[str, str, str, str] | None = None
+    """The `describe_origin` of the batch token that created the lease, which has no record. Otherwise None."""
 
     @property
     def is_token(self) -> bool:

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 import structlog
-from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.formats import OLDEST_FORMAT
@@ -21,6 +20,7 @@ from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.gateway import KIND, REQUEST, Gateway, RequestRunner
 from strongroom_node.ha.join.admission import JoinAdmission, JoinSealInfo
 from strongroom_node.ha.members import Membership
+from strongroom_node.ha.node_status import DISK_STATUSES, NodeStatus, StatusTracker, encode_echo, measure_free_bytes
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS, RootKeyDistributor
 from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
@@ -113,6 +113,7 @@ class RaftCluster:
         self.authority = ClusterCAStore(store.barrier, now)
         self._certificate = NodeCertificate(self.authority, facts.node_id, store.connect, now)
         self.roster = Roster(store.barrier, monotonic)
+        self.statuses = StatusTracker(facts.node_id, self._read_status, monotonic)
         self.membership = Membership(facts.node_id, store.log, self.roster)
         self.admission = JoinAdmission(
             store.barrier, store.log, self.membership, self.authority, self.roster, seal_facts, monotonic
@@ -210,13 +211,15 @@ class RaftCluster:
                     await self.note(self.facts.node_id, told)
                     await self.authority.maintain(self._told())
                 else:
-                    await self.gateway.send(ECHO, msgpack.encode(told))
+                    await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
             except (RequestError, StorageError) as error:
                 _log.debug("no echo", error=type(error).__name__)
+            self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def heard(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node."""
+        self.statuses.record_echo(node_id, payload)
         await self.note(node_id, decode_echo(payload))
 
     async def note(self, node_id: str, told: NodeRecord) -> None:
@@ -335,8 +338,21 @@ class RaftCluster:
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
             silence = None if node_id == self.facts.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._now() - silence
-            told.append(format_node(record, heard_at, is_active=node_id == self.log.leader))
+            node = format_node(record, heard_at, is_active=node_id == self.log.leader)
+            told.append({**node, "node_id": node_id, **self.describe_status(node_id)})
         return told
+
+    def describe_status(self, node_id: str) -> dict[str, Any]:
+        """Return a member's disk status and replication lag. Call this on the active node."""
+        indexes = {peer.node_id: peer.last_index for peer in self.log.peers() if not peer.is_leader}
+        return self.statuses.describe(node_id, indexes.get(node_id, 0))
+
+    def _read_status(self) -> NodeStatus:
+        return NodeStatus(
+            applied_index=self.log.applied_index,
+            disk_status=DISK_STATUSES[self.log.core.space.room],
+            disk_free_bytes=measure_free_bytes(self.store.folder),
+        )
 
     async def hand_over(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node is or will be the leader."""

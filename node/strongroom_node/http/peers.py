@@ -21,6 +21,7 @@ from strongroom_node.http.response import encode_response
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.system import audit_find
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown
 
@@ -61,6 +62,8 @@ class PeerRequests:
         if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
             keeper = core.keeper
             return await seal_peers.handle_peer_request(forwarded, keeper.custody, keeper.staged, gateway.fresh)
+        if forwarded.header.get(KIND) == audit_find.PEER_REQUEST_KIND:
+            return await audit_find.handle_peer_request(core, forwarded.payload)
         if not core.is_active:
             raise ForwardRejected("this node is not active")
         index = 0

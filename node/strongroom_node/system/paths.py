@@ -7,6 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.path import Path
 from strongroom_node.system import (
     audit,
+    audit_find,
     auth,
     auto_snapshots,
     capabilities,
@@ -18,6 +19,7 @@ from strongroom_node.system import (
     explain,
     internal,
     keys,
+    lease_owners,
     leases,
     locked_users,
     mfa,
@@ -51,6 +53,7 @@ PATHS: tuple[Path, ...] = (
     *explain.PATHS,
     *search.PATHS,
     *leases.PATHS,
+    *lease_owners.PATHS,
     *wrapping.PATHS,
     *tools.PATHS,
     *watch.PATHS,
@@ -65,6 +68,7 @@ PATHS: tuple[Path, ...] = (
     *locked_users.PATHS,
     *mfa.PATHS,
     *audit.PATHS,
+    *audit_find.PATHS,
     *server.PATHS,
     *settings.PATHS,
     *monitor.PATHS,

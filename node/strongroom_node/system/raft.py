@@ -102,7 +102,11 @@ async def configure_autopilot(engine: "SystemEngine", request: Request) -> None:
 
 async def read_autopilot_state(engine: "SystemEngine", _request: Request) -> Response:
     """Return autopilot's view of the members' health."""
-    return Response(data=require_raft_cluster(engine).autopilot.state())
+    cluster = require_raft_cluster(engine)
+    state = cluster.autopilot.state()
+    for node_id, server in state["servers"].items():
+        server.update(cluster.describe_status(node_id))
+    return Response(data=state)
 
 
 _SETTINGS = {

@@ -31,6 +31,13 @@ def test_three_nodes_over_one_database(tmp_path, postgres):
                 assert cluster.root(reader, "GET", "secret/data/a").data["data"] == {"v": number}
         nodes = cluster.root(first, "GET", "sys/ha-status").body["nodes"]
         assert [node["active_node"] for node in nodes].count(True) == 1
+        cluster.wait(
+            lambda: all(
+                (node["disk_status"], node["lag_entries"]) == ("ok", 0)
+                for node in cluster.root(first, "GET", "sys/ha-status").body["nodes"]
+            ),
+            "every node reports its disk and no lag",
+        )
         assert first.ask("GET", "sys/seal-status").body["storage_type"] == "postgresql"
         metrics = cluster.root(first, "GET", "sys/metrics").body
         assert {"vault.raft.apply.writes", "vault.raft.commitTime"} <= {one["Name"] for one in metrics["Samples"]}

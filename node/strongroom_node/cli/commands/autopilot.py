@@ -35,6 +35,8 @@ SERVER: Final = {
     "upgrade_version": "Upgrade Version",
     "redundancy_zone": "Redundancy Zone",
     "node_type": "Node Type",
+    "disk_status": "Disk Status",
+    "lag_entries": "Lag Entries",
 }
 CAMEL: Final = {"id": "ID"}
 

@@ -61,13 +61,15 @@ def _submit_share(context: Context, body: Body) -> Body:
         if before and error.status and not is_removed and not _read_progress(context, doing):
             raise CommandFailed(f"{error}\n\n{wrap_text(DROPPED, 0)}") from error
         raise
-    if before and seal.get("sealed"):
-        if seal.get("progress") == before:
-            context.streams.print_stderr(
-                DUPLICATE_SHARE.format(progress=before, threshold=format_go_value(seal.get("t")))
+    progress = seal.get("progress") if before and seal.get("sealed") else None
+    if seal.get("duplicate_share") or progress == before:  # Vault and earlier releases lack the field
+        context.streams.print_stderr(
+            DUPLICATE_SHARE.format(
+                progress=format_go_value(seal.get("progress")), threshold=format_go_value(seal.get("t"))
             )
-        elif seal.get("progress") == 0:
-            context.streams.print_stderr(wrap_text(JOINS, 0))
+        )
+    elif progress == 0:
+        context.streams.print_stderr(wrap_text(JOINS, 0))
     return seal
 
 

@@ -176,6 +176,7 @@ class Keeper:
             share = decode_share(body.key)
         if self.asks_to_join and not self.is_initialized:
             await self._wait_for_invitation()
+        is_duplicate = self._unsealing.has_share(share)
         taking = self.custody.alone(lambda: self._take_share(share, migrate=body.migrate))
         limit = JOINING_SECONDS_MAX if self._unsealing.is_invited else None
         try:
@@ -184,7 +185,7 @@ class Keeper:
         except TimeoutError:
             if not waiting.expired():
                 raise
-        return self.seal_status()
+        return {**self.seal_status(), "duplicate_share": True} if is_duplicate else self.seal_status()
 
     async def welcome(self, newcomer: Newcomer) -> None:
         """Accept an invitation to a cluster: join immediately with auto-unseal, or else wait for key shares.

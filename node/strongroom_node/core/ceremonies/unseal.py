@@ -117,6 +117,10 @@ class Unsealing:
             raise
         return await custody.open_root()
 
+    def has_share(self, share: bytes) -> bool:
+        """Return whether a share was already submitted in this attempt."""
+        return self._progress.given.has(share)
+
     def reset(self) -> None:
         """Discard the shares submitted so far."""
         self._progress.reset()

@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
-from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -25,6 +24,7 @@ from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.gateway import KIND, Gateway
+from strongroom_node.ha.node_status import NodeStatus, StatusTracker, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 from strongroom_node.ha.roster import NodeRecord, Roster, build_own_record, decode_echo, format_leader, format_node
@@ -69,6 +69,7 @@ class PostgresqlSide:
         self.store, self.log = store, store.log
         self.authority = ClusterCAStore(store.barrier, core.now)
         self.roster = Roster(store.barrier, time.monotonic)
+        self.statuses = StatusTracker(self.node_id, self._read_status, time.monotonic)
         self.succession = RootKeyDistributor(store, self._lock_out)
         self.gateway = Gateway(
             store.log,
@@ -228,9 +229,10 @@ class PostgresqlSide:
                     await self.roster.note(self.node_id, told)
                     await self.authority.maintain(self._told())
                 else:
-                    await self.gateway.send(ECHO, msgpack.encode(told))
+                    await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("no echo", error=type(error).__name__)
+            self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def _prune_roster(self) -> None:
@@ -287,6 +289,7 @@ class PostgresqlSide:
 
     async def heard(self, node_id: str, payload: bytes) -> None:
         """Record another node's echo on the active node, except during a restore, which would discard it."""
+        self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
             return
         told, known = decode_echo(payload), self.roster.find(node_id).cluster_address
@@ -324,8 +327,17 @@ class PostgresqlSide:
         for node_id, record in sorted(self.roster.all().items()):
             silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._core.now() - silence
-            told.append(format_node(record, heard_at, is_active=node_id == self.log.leader))
+            node = format_node(record, heard_at, is_active=node_id == self.log.leader)
+            told.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return told
+
+    def _read_status(self) -> NodeStatus:
+        """Return this node's status. The disk is the one with its local copy, which keeps no reserve."""
+        return NodeStatus(
+            applied_index=self.log.applied_index,
+            disk_status="full" if self.log.is_stuck else "ok",
+            disk_free_bytes=measure_free_bytes(self.store.folder),
+        )
 
     def when_changed(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the full state may have been replaced."""

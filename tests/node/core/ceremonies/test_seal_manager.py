@@ -48,7 +48,7 @@ async def test_any_three_of_five_open_and_what_was_written_is_there(opened):
     first = await opened.unseal(opened.keys[4])
     assert (first["progress"], len(first["nonce"])) == (1, 36)
     again = await opened.unseal(opened.keys[4])
-    assert again == first
+    assert again == {**first, "duplicate_share": True}
     second = await opened.unseal(base64.b64encode(bytes.fromhex(opened.keys[0])).decode())
     assert (second["progress"], second["nonce"]) == (2, first["nonce"])
     last = await opened.unseal(opened.keys[2].upper())
@@ -302,3 +302,11 @@ async def test_ceremonies_tell_that_the_seal_is_away():
     service.failure = None
     assert (await harness.unseal(*keys))["sealed"] is False
     await harness.keeper.stop()
+
+
+async def test_duplicate_share_is_reported(harness):
+    keys = (await harness.init())["keys"]
+    assert "duplicate_share" not in await harness.unseal(keys[0])
+    status = await harness.unseal(keys[0])
+    assert (status["duplicate_share"], status["progress"]) == (True, 1)
+    assert "duplicate_share" not in await harness.unseal(keys[1])

@@ -1,0 +1,226 @@
+"""Search the file of an audit device backwards for the requests to some paths.
+
+A result is built from a fixed list of fields. It never has request or response data, tokens or accessors, so it is safe
+to return even if the device has `log_raw`.
+"""
+
+import os
+import stat
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.table import Device
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.files import open_subdirectory
+
+SCAN_BYTES_MAX: Final = 64 << 20
+"""Bytes per search, about 25,000 requests. Most blocks need only one substring search."""
+
+BLOCK_BYTES: Final = 256 << 10
+"""Small enough that the thread never holds the GIL for long."""
+
+DISORDER_SECONDS: Final = 300.0
+"""Nodes that share a file deliver their records independently, so a search continues this far beyond its start time."""
+
+_NO_FILE: Final = frozenset({"", "discard", "/dev/null", "stdout", "/dev/stdout"})
+
+
+class SearchQuery(msgspec.Struct, frozen=True):
+    """What one node searches for. A path that ends with `*` is a prefix. Times are Unix seconds, and 0 if open."""
+
+    device: str
+    paths: tuple[str, ...]
+    start_time: float
+    end_time: float
+    limit: int
+    position: tuple[int, int] | None = None
+    """The file's inode number and the offset before which to continue; None starts at the end of the file."""
+
+
+class Access(msgspec.Struct, frozen=True):
+    """One audited request."""
+
+    time: str
+    request_id: str
+    operation: str
+    path: str
+    allowed: bool
+    error: str
+    remote_address: str
+    display_name: str
+    entity_id: str
+    role: str
+    policies: tuple[str, ...]
+
+
+class SearchResult(msgspec.Struct, frozen=True):
+    """One node's matches, newest first. `searched_from` is the time of the oldest record that the search reached."""
+
+    accesses: tuple[Access, ...] = ()
+    searched_from: str = ""
+    position: tuple[int, int] | None = None
+    error: str = ""
+
+
+class _PolicyResults(msgspec.Struct):
+    allowed: bool = False
+
+
+class _Auth(msgspec.Struct):
+    display_name: str = ""
+    entity_id: str = ""
+    policies: tuple[str, ...] = ()
+    metadata: dict[str, str] = {}
+    policy_results: _PolicyResults | None = None
+
+
+class _Request(msgspec.Struct):
+    id: str = ""
+    operation: str = ""
+    path: str = ""
+    remote_address: str = ""
+
+
+class _Record(msgspec.Struct):
+    """The members of an audit record that a search reads. The decoder skips all others."""
+
+    time: datetime
+    type: str
+    auth: _Auth
+    request: _Request
+    error: str = ""
+
+
+_DECODER: Final = msgspec.json.Decoder(_Record)
+
+
+def get_file_path(device: Device) -> str:
+    """Return the path of a device's file, or "" if it has none that can be searched."""
+    path = device.options.get("file_path") or device.options.get("path", "")
+    return path if device.type == "file" and path not in _NO_FILE else ""
+
+
+def search_device(device: Device, folders: Folders, query: SearchQuery) -> SearchResult:
+    """Search this node's file of a device. This blocks, so run it on a thread. Failures are returned in `error`."""
+    try:
+        root, components = folders.place(get_file_path(device))
+        folder = open_subdirectory(root, components[:-1])
+        try:
+            file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+        finally:
+            os.close(folder)
+        try:
+            return _search_file(file, device.options.get("prefix", "").encode(), query)
+        finally:
+            os.close(file)
+    except BadRequest:
+        return SearchResult(error="the file is outside this node's audit_file_dirs")
+    except OSError as error:
+        return SearchResult(error=f"the file cannot be read: {error.strerror}")
+
+
+def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
+    status = os.fstat(file)
+    inode, end = query.position or (status.st_ino, status.st_size)
+    if not stat.S_ISREG(status.st_mode):
+        return SearchResult(error="the file is not a regular file")
+    if inode != status.st_ino or not 0 <= end <= status.st_size:
+        return SearchResult(error="the file was rotated during the search")
+    needles = [_build_needle(path) for path in query.paths]
+    accesses: list[Access] = []
+    searched_from = ""
+    for offset, block in _read_blocks_backwards(file, end):
+        for line_start, line in _select_lines(block, needles):
+            record = _decode_record(line, prefix)
+            if record is not None and _is_match(record, query):
+                accesses.append(_build_access(record))
+                if len(accesses) == query.limit:
+                    position = (inode, offset + line_start) if offset + line_start else None
+                    return SearchResult(tuple(accesses), accesses[-1].time, position)
+        if oldest := _decode_record(block.partition(b"\n")[0], prefix):
+            searched_from = _format_time(oldest.time)
+            if oldest.time.timestamp() < query.start_time - DISORDER_SECONDS:
+                break
+        if offset and end - offset >= SCAN_BYTES_MAX:
+            return SearchResult(tuple(accesses), searched_from, (inode, offset))
+    return SearchResult(tuple(accesses), searched_from)
+
+
+def _build_needle(path: str) -> bytes:
+    """Return bytes that occur in every record for a path, with or without a trailing slash."""
+    return b'"path":' + msgspec.json.encode(path.removesuffix("*").removesuffix("/"))[:-1]
+
+
+def _read_blocks_backwards(file: int, end: int) -> Iterator[tuple[int, bytes]]:
+    """Yield blocks of whole lines with their offsets, from `end` to the start of the file.
+
+    A long line is never skipped: a client could otherwise hide a request by making it large.
+    """
+    size = BLOCK_BYTES
+    while end > 0:
+        start = max(end - size, 0)
+        block = os.pread(file, end - start, start)
+        first_line = block.find(b"\n", 0, -1) + 1 if start else 0
+        if start and not first_line:
+            size *= 2
+            continue
+        end, size = start + first_line, BLOCK_BYTES
+        yield end, block[first_line:]
+
+
+def _select_lines(block: bytes, needles: list[bytes]) -> list[tuple[int, bytes]]:
+    """Return the lines that contain a needle, with their offsets in the block, last line first."""
+    lines: dict[int, bytes] = {}
+    for needle in needles:
+        index = block.find(needle)
+        while index >= 0:
+            start, end = block.rfind(b"\n", 0, index) + 1, block.find(b"\n", index)
+            if end < 0:  # the record is still being written
+                break
+            lines[start] = block[start:end]
+            index = block.find(needle, end)
+    return sorted(lines.items(), reverse=True)
+
+
+def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
+    try:
+        return _DECODER.decode(line.removeprefix(prefix))
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+
+
+def _is_match(record: _Record, query: SearchQuery) -> bool:
+    """Match response records only: each repeats its request, and adds the outcome."""
+    time, path = record.time.timestamp(), record.request.path
+    if record.type != "response" or time < query.start_time or 0 < query.end_time < time:
+        return False
+    return any(
+        path.startswith(pattern[:-1]) if pattern.endswith("*") else path.rstrip("/") == pattern.rstrip("/")
+        for pattern in query.paths
+    )
+
+
+def _build_access(record: _Record) -> Access:
+    auth, request = record.auth, record.request
+    return Access(
+        time=_format_time(record.time),
+        request_id=request.id,
+        operation=request.operation,
+        path=request.path,
+        allowed=auth.policy_results is not None and auth.policy_results.allowed,
+        error=record.error,
+        remote_address=request.remote_address,
+        display_name=auth.display_name,
+        entity_id=auth.entity_id,
+        role=auth.metadata.get("role_name") or auth.metadata.get("role", ""),
+        policies=auth.policies,
+    )
+
+
+def _format_time(time: datetime) -> str:
+    """Format a time with a fixed width, so that the strings sort chronologically."""
+    return time.isoformat(timespec="microseconds").replace("+00:00", "Z")

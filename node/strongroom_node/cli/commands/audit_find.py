@@ -1,0 +1,120 @@
+"""`audit find`."""
+
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from strongroom_client.durations import SECOND, parse_duration
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.table import escape_controls
+
+PAGE_ENTRIES: Final = 1000
+"""The server's maximum per node and response."""
+
+
+def _find_entries(context: Context) -> int:
+    flags, limit = context.flags, context.flags.get_int("limit")
+    body = {
+        "path": context.arguments[0],
+        "from": _parse_time(context, "from"),
+        "to": _parse_time(context, "to"),
+        "device": flags.get_string("device"),
+        "limit": min(limit or PAGE_ENTRIES, PAGE_ENTRIES),
+    }
+    entries, nodes, is_truncated = _fetch_entries(context, body, limit)
+    if context.format != "table":
+        print_value(context, {"entries": entries, "nodes": nodes, "truncated": is_truncated})
+    else:
+        _print_entries(context, entries, nodes)
+        if is_truncated:
+            context.streams.print_stderr(f"Stopped after {limit} entries. Use -limit=0 to see all.")
+    return SERVER_ERROR if any(node["error"] for node in nodes) else OK
+
+
+def _parse_time(context: Context, name: str) -> str:
+    """Convert a flag to RFC 3339. It holds a duration before now, or a time that is local unless it has a zone."""
+    text = context.flags.get_string(name)
+    if not text:
+        return ""
+    try:
+        if ":" in text or text.count("-") == 2:
+            return datetime.fromisoformat(text).astimezone(UTC).isoformat()
+        return (datetime.now(UTC) - timedelta(seconds=parse_duration(text) / SECOND)).isoformat()
+    except (ValueError, OverflowError):
+        raise UsageFailed(f"-{name} must be a duration such as 24h, or a time such as 2030-01-02T15:04:05Z") from None
+
+
+def _fetch_entries(
+    context: Context, body: dict[str, Any], limit: int
+) -> tuple[list[dict[str, Any]], list[dict[str, Any]], bool]:
+    """Return the newest `limit` entries (0: all), the status of each node, and whether there may be more entries."""
+    entries: dict[tuple[str, str], dict[str, Any]] = {}
+    nodes: dict[str, dict[str, Any]] = {}
+    cursor = ""
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            data = context.call(
+                "Error searching the audit log", "PUT", "sys/audit-find", {**body, "after": cursor}
+            ).data()
+            entries |= {(entry["time"], entry["request_id"]): entry for entry in data["entries"]}
+            nodes |= {node["node_id"]: node for node in data["nodes"]}
+            cursor = data["next"]
+            if not cursor or (
+                limit and len(entries) >= limit and _is_settled(sorted(entries)[-limit][0], data["nodes"])
+            ):
+                break
+            progress.show_count("Searching", len(entries), "entries")
+    newest = [entries[key] for key in sorted(entries, reverse=True)]
+    return newest[: limit or None], list(nodes.values()), bool(cursor) or 0 < limit < len(newest)
+
+
+def _is_settled(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
+    """Return whether every node has searched back to a time, so that none can still find a newer entry."""
+    return all((node["searched_from"] or "") <= oldest_time for node in nodes)
+
+
+def _print_entries(context: Context, entries: list[dict[str, Any]], nodes: list[dict[str, Any]]) -> None:
+    if entries:
+        header = ("Time", "Operation", "Path", "Caller", "Address", "Result")
+        context.streams.print_table(header, [list(map(escape_controls, _format_entry(entry))) for entry in entries])
+    else:
+        context.streams.print_line("No request to this path was found.")
+    for node in nodes:
+        name = node["node_id"] or "the server"
+        if node["error"]:
+            context.streams.print_stderr(
+                escape_controls(f"WARNING! The entries of {name} are incomplete: {node['error']}.")
+            )
+        elif node["searched_from"]:
+            context.streams.print_stderr(escape_controls(f"Searched {name} back to {node['searched_from'][:19]}Z."))
+
+
+def _format_entry(entry: dict[str, Any]) -> list[str]:
+    caller = entry["display_name"] + (f" (role {entry['role']})" if entry["role"] else "")
+    result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "ok"
+    return [f"{entry['time'][:19]}Z", entry["operation"], entry["path"], caller, entry["remote_address"], result]
+
+
+FIND: Final = Command(
+    "[options] PATH",
+    """Shows who accessed a path, when and from where, newest first. It searches the current
+file of a file audit device on every node. PATH is an API path, a KV secret, or a prefix
+that ends with "*". The exit code is 2 if a node could not be searched. Needs sudo on
+sys/audit-find.
+
+    $ vault audit find -from=24h secret/team/db""",
+    _find_entries,
+    flags=(
+        FORMAT,
+        Flag("device", "The audit device to search; by default the first one that writes to a file."),
+        Flag("from", "Earliest time: RFC 3339, or a duration before now."),
+        Flag("limit", "Maximum number of entries; 0 for all.", kind="uint", default="100"),
+        Flag("to", "Latest time: RFC 3339, or a duration before now."),
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)

@@ -1,0 +1,172 @@
+"""`lease owners` and `lease revoke-owner`."""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.output import print_response_warnings, print_value
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.table import escape_controls
+
+PENDING: Final = 2
+"""The exit code of a plan that was printed and not applied."""
+
+_COUNTS: Final = {
+    "Tokens": "tokens",
+    "Secrets": "secrets",
+    "Issued Last Hour": "issued_last_hour",
+    "Expiring Next Hour": "expiring_next_hour",
+}
+
+
+def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield the data of each response until the server has scanned all leases."""
+    cursor, pages = "", 0
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            try:
+                data = context.call("Error scanning leases", "GET", path, query={**query, "after": cursor}).data()
+            except CommandFailed as error:
+                if error.is_not_found:
+                    return
+                raise
+            yield data
+            cursor, pages = data.get("next", ""), pages + 1
+            if not cursor:
+                return
+            progress.show_count("Scanning leases", pages, "pages")
+
+
+def _fetch_owners(context: Context) -> list[dict[str, Any]]:
+    """Return the owners with their counts added up over all pages, those with the most leases first."""
+    owners: dict[str, dict[str, Any]] = {}
+    for page in _fetch_pages(context, "sys/leases/owners", {"list": "true"}):
+        for owner_id, owner in page.get("key_info", {}).items():
+            total = owners.get(owner_id)
+            if total is None:
+                owners[owner_id] = {"id": owner_id, **owner}
+                continue
+            for name in ("leases", *_COUNTS.values()):
+                total[name] += owner[name]
+            total["paths"] = dict(Counter(total["paths"]) + Counter(owner["paths"]))
+    return sorted(owners.values(), key=lambda owner: -owner["leases"])
+
+
+def _parse_owner_id(context: Context) -> str:
+    owner_id = context.arguments[0]
+    if not (owner_id.isascii() and owner_id.isalnum()):
+        raise UsageFailed(f'Invalid owner ID. "{context.program} lease owners" lists them')
+    return owner_id
+
+
+def _list_owners(context: Context) -> int:
+    if context.arguments:
+        return _list_leases(context, _parse_owner_id(context))
+    owners = _fetch_owners(context)
+    if context.format != "table":
+        return print_value(context, owners)
+    if not owners:
+        context.streams.print_line("There are no leases.")
+        return OK
+    rows = [[owner["id"], _format_name(owner), *(f"{owner[name]:,}" for name in _COUNTS.values())] for owner in owners]
+    context.streams.print_table(("ID", "Owner", *_COUNTS), rows)
+    return OK
+
+
+def _format_name(owner: dict[str, Any]) -> str:
+    """Name an owner. Several entities can share a role, so the entity is added to one."""
+    entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
+    return escape_controls(owner["name"] + entity)
+
+
+def _list_leases(context: Context, owner_id: str) -> int:
+    pages = _fetch_pages(context, f"sys/leases/owners/{owner_id}", {"limit": "5000"})
+    leases = [lease for page in pages for lease in page["leases"]]
+    if not leases:
+        raise CommandFailed(f"No leases have the owner {owner_id}")
+    if context.format != "table":
+        return print_value(context, leases)
+    rows = [
+        [
+            escape_controls(lease["lease_id"]),
+            lease["type"],
+            *map(_format_time, (lease["issue_time"], lease["expire_time"])),
+        ]
+        for lease in leases
+    ]
+    context.streams.print_table(("Lease ID", "Type", "Issued", "Expires"), rows)
+    return OK
+
+
+def _format_time(time: str | None) -> str:
+    return f"{time[:19]}Z" if time else "never"
+
+
+def _revoke_owner(context: Context) -> int:
+    owner_id, keeps_tokens = _parse_owner_id(context), context.flags.get_bool("keep-tokens")
+    if not context.flags.get_bool("yes"):
+        return _print_plan(context, owner_id, keeps_tokens=keeps_tokens)
+    totals, cursor = {"tokens": 0, "secrets": 0}, ""
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            body = {"after": cursor, "keep_tokens": keeps_tokens}
+            response = context.call("Error revoking leases", "PUT", f"sys/leases/revoke-owner/{owner_id}", body)
+            print_response_warnings(context, response)
+            data = response.data()
+            totals, cursor = {name: count + data[name] for name, count in totals.items()}, data["next"]
+            if not cursor:
+                break
+            progress.show_count("Revoking", sum(totals.values()), "leases")
+    if context.format != "table":
+        return print_value(context, totals)
+    if not any(totals.values()):
+        context.streams.print_line(f"The owner {owner_id} has no leases to revoke.")
+    else:
+        context.streams.print_line(
+            f"Success! Revoked {totals['tokens']:,} tokens and queued {totals['secrets']:,} secrets."
+        )
+    return OK
+
+
+def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:
+    owner = next((owner for owner in _fetch_owners(context) if owner["id"] == owner_id), None)
+    if owner is None:
+        raise UsageFailed(f'No leases have the owner {owner_id}. "{context.program} lease owners" lists the owners')
+    if context.format != "table":
+        print_value(context, owner)
+        return PENDING
+    tokens = "" if keeps_tokens else f"{owner['tokens']:,} tokens with their child tokens, and "
+    context.streams.print_line(f"This would revoke {tokens}{owner['secrets']:,} secrets of {_format_name(owner)}.")
+    context.streams.print_line("To do it, repeat the command with -yes.")
+    return PENDING
+
+
+OWNERS: Final = Command(
+    "[options] [ID]",
+    """Counts the tokens and leased secrets of each application, largest first. With an
+owner's ID, lists that owner's leases. Needs sudo on sys/leases/owners.
+
+    $ vault lease owners""",
+    _list_owners,
+    flags=(FORMAT,),
+    arguments_max=1,
+)
+REVOKE_OWNER: Final = Command(
+    "[options] ID",
+    """Revokes the tokens and leased secrets of one application. Without -yes, it prints what
+it would revoke and exits with 2. The application can still log in again.
+
+    $ vault lease revoke-owner -yes 3f1c9a7be0d24c55""",
+    _revoke_owner,
+    flags=(
+        FORMAT,
+        Flag("keep-tokens", "Revoke only the secrets.", kind="bool"),
+        Flag("yes", "Revoke, instead of printing the plan.", kind="bool"),
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)

@@ -1,0 +1,89 @@
+"""Attribute leases to the applications that hold them, and total them. No I/O.
+
+The owner is derived from the lease's token, so there is no index to maintain, and leases of every release have one.
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Container
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.sdk.token import TokenEntry
+
+UNKNOWN_ID: Final = "unknown"
+HOUR_SECONDS: Final = 3600.0
+
+_TOKEN_STORE: Final = "auth/token/"
+_ROLE_KEYS: Final = ("role_name", "role", "cert_name")
+"""The token metadata in which auth methods name the role of a login."""
+
+
+class Owner(NamedTuple):
+    """An application or user.
+
+    Without an entity or a role, `label` holds the token's display name and policies. Most such tokens are just named
+    `token`, and revoking one application must not revoke them all.
+    """
+
+    entity_id: str = ""
+    auth_mount: str = ""
+    role: str = ""
+    label: str = ""
+
+    @property
+    def id(self) -> str:
+        """Return an identifier that is the same on every node."""
+        return hashlib.sha256(msgspec.json.encode(self)).hexdigest()[:16] if any(self) else UNKNOWN_ID
+
+
+def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
+    """Return the entity ID, creation path, role and label of a token.
+
+    Callers of the token store choose their metadata freely, so a role in there is not believed.
+    """
+    role = entry.role
+    if not role and not entry.path.startswith(_TOKEN_STORE):
+        role = next((entry.meta[key] for key in _ROLE_KEYS if entry.meta.get(key)), "")
+    label = "" if entry.entity_id or role else f"{entry.display_name} [{', '.join(sorted(entry.policies))}]"
+    return entry.entity_id, entry.path, role, label
+
+
+def derive_owner(origin: tuple[str, str, str, str], mount_paths: Container[str]) -> Owner:
+    """Return the owner for the result of `describe_origin`. All logins with one role or entity have the same owner."""
+    entity_id, path, role, label = origin
+    prefixes = [path[: index + 1] for index, character in enumerate(path) if character == "/"]
+    auth_mount = next((prefix for prefix in prefixes if prefix in mount_paths), prefixes[1] if prefixes[1:] else path)
+    return Owner(entity_id, auth_mount, role, label)
+
+
+class OwnedLease(NamedTuple):
+    """A lease with its owner. Times are Unix seconds; `expire_time` 0 means never."""
+
+    id: str
+    path: str
+    owner: Owner
+    is_token: bool
+    issue_time: float
+    expire_time: float
+
+
+@dataclass(slots=True)
+class OwnerTotals:
+    """The counts of one owner's leases."""
+
+    tokens: int = 0
+    secrets: int = 0
+    issued_last_hour: int = 0
+    expiring_next_hour: int = 0
+    paths: Counter[str] = field(default_factory=Counter)
+
+    def add(self, lease: OwnedLease, now: float) -> None:
+        """Count a lease."""
+        self.tokens += lease.is_token
+        self.secrets += not lease.is_token
+        self.issued_last_hour += lease.issue_time > now - HOUR_SECONDS
+        self.expiring_next_hour += 0 < lease.expire_time <= now + HOUR_SECONDS
+        self.paths[lease.path] += 1

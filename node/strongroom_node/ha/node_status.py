@@ -1,0 +1,105 @@
+"""Disk status and replication lag of each node, for `sys/ha-status` and the autopilot state.
+
+Standbys add their status to each echo, and older nodes ignore the extra fields. Only the active node holds the result,
+in memory: storing it would cost a log entry per node every two seconds.
+"""
+
+import shutil
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from msgspec import DecodeError, Struct, msgpack
+from msgspec.structs import asdict
+
+DISK_STATUSES: Final = ("ok", "low", "full")
+"""By `DiskStatus` value. With `low`, less than the reserve is free; with `full`, a write has failed."""
+
+STALE_SECONDS: Final = 10.0
+"""A status older than five echoes is no longer reported."""
+
+SAMPLES_MAX: Final = 1800
+"""Samples of the log index. With one per echo interval, lag is measured for at least an hour."""
+
+
+class NodeStatus(Struct, frozen=True, kw_only=True):
+    """The volatile part of an echo. Every field is None in the echo of an older node."""
+
+    applied_index: int | None = None
+    disk_status: str | None = None
+    disk_free_bytes: int | None = None
+
+
+class _Report(NamedTuple):
+    status: NodeStatus
+    time: float
+    active_index: int
+    """The active node's index when the echo arrived."""
+
+
+def measure_free_bytes(folder: Path) -> int | None:
+    """Return the free space on the file system of the storage directory, or None if it cannot be read."""
+    try:
+        return shutil.disk_usage(folder).free
+    except OSError:
+        return None
+
+
+def encode_echo(record: Struct, status: NodeStatus) -> bytes:
+    """Encode a node's record and status as one map."""
+    return msgpack.encode(asdict(record) | asdict(status))
+
+
+class StatusTracker:
+    """The latest status of each node. `read_status` returns this node's, and `monotonic` returns seconds."""
+
+    def __init__(self, node_id: str, read_status: Callable[[], NodeStatus], monotonic: Callable[[], float]) -> None:
+        self.read_status = read_status
+        self._node_id = node_id
+        self._monotonic = monotonic
+        self._reports: dict[str, _Report] = {}
+        self._samples: deque[tuple[int, float]] = deque(maxlen=SAMPLES_MAX)
+        """Rising log indexes, each with the time at which this node was first seen to have applied it."""
+
+    def sample_index(self) -> None:
+        """Record this node's applied index. Call this once per echo interval."""
+        index = self.read_status().applied_index or 0
+        if not self._samples or index > self._samples[-1][0]:
+            self._samples.append((index, self._monotonic()))
+
+    def record_echo(self, node_id: str, payload: bytes) -> None:
+        """Record the status in another node's echo. An invalid status counts as unknown."""
+        try:
+            status = msgpack.decode(payload, type=NodeStatus)
+        except DecodeError:
+            status = NodeStatus()
+        self._reports[node_id] = _Report(status, self._monotonic(), self.read_status().applied_index or 0)
+
+    def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
+        """Return a node's disk status and lag, with None for what is unknown.
+
+        `replicated_index` is the last index that the node acknowledged to the Raft leader. Without it, the lag is the
+        one at the node's last echo, or grows from there if the echoes have stopped.
+        """
+        own_status, now = self.read_status(), self._monotonic()
+        own_report = _Report(own_status, now, own_status.applied_index or 0)
+        report = own_report if node_id == self._node_id else self._reports.get(node_id, _Report(NodeStatus(), now, 0))
+        is_fresh = now - report.time <= STALE_SECONDS
+        status = report.status if is_fresh else NodeStatus()
+        index = replicated_index or report.status.applied_index
+        reference = report if is_fresh and not replicated_index else own_report
+        lag_entries = None if index is None else max(reference.active_index - index, 0)
+        return {
+            "disk_status": status.disk_status if status.disk_status in DISK_STATUSES else None,
+            "disk_free_bytes": status.disk_free_bytes,
+            "lag_entries": lag_entries,
+            "lag_seconds": self._compute_lag_seconds(index, reference.time) if index and lag_entries else lag_entries,
+        }
+
+    def _compute_lag_seconds(self, index: int, now: float) -> float:
+        """Return for how long this node has had an entry after `index`; too low by at most one echo interval."""
+        position = bisect_right(self._samples, index, key=itemgetter(0))
+        return 0.0 if position == len(self._samples) else round(max(now - self._samples[position][1], 0.0), 1)

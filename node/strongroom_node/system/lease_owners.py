@@ -1,0 +1,227 @@
+"""`sys/leases/owners` and `sys/leases/revoke-owner`: leases by application.
+
+Each request scans the leases in slices, up to a deadline, and returns a cursor if more remain. The scan bypasses the
+record cache, from which it would evict the tokens in use.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Container
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.core.parts import Parts
+from strongroom_node.expiration.lease import UNREADABLE, decode_lease
+from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals, derive_owner, describe_origin
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+DEADLINE_SECONDS: Final = 10.0
+"""Well below the timeouts of clients and load balancers. It covers a few hundred thousand leases."""
+
+SLICE_LEASES: Final = 64
+"""Leases scanned without yielding: about a millisecond."""
+
+IDLE_FACTOR: Final = 1.0
+"""A scan idles as long as it works, so that all scans together take at most half of a core."""
+
+OWNERS_MAX: Final = 2000
+"""Owners per response, which take about 20 ms to describe and encode."""
+
+PATHS_MAX: Final = 20
+"""Paths per owner in a response; the most frequent ones."""
+
+LEASES_DEFAULT: Final = 200
+LEASES_MAX: Final = 5000
+"""Leases that one request lists or revokes."""
+
+REVOKE_BATCH_LEASES: Final = 256
+
+
+async def _scan_leases(engine: "SystemEngine", after: str, visit: Callable[[OwnedLease], bool]) -> str:
+    """Call `visit` for each lease after a cursor until it returns False. Return the next cursor, or "" at the end."""
+    parts = engine.parts
+    leases, deadline = parts.barrier.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+    while True:
+        async with engine.scans.run_slice(IDLE_FACTOR):
+            lease_ids, mount_paths = leases.walk("", after, SLICE_LEASES), parts.mounts.all()
+            for lease_id in lease_ids:
+                lease = _read_lease(leases, parts.tokens.view, lease_id, mount_paths)
+                if lease is not None and not visit(lease):
+                    return after
+                after = lease_id
+        if len(lease_ids) < SLICE_LEASES:
+            return ""
+        if parts.now() >= deadline:
+            return after
+
+
+def _read_lease(
+    leases: StorageView, tokens: StorageView, lease_id: str, mount_paths: Container[str]
+) -> OwnedLease | None:
+    """Return a lease with its owner. Return None for an intent, a revoked token or a corrupt record."""
+    try:
+        lease = decode_lease(leases.get(lease_id) or b"")
+        packed = tokens.get("id/" + lease.token) if lease.token else None
+        entry = None if packed is None else decode_entry(packed)
+    except UNREADABLE:
+        return None
+    origin = lease.batch_origin or (entry and describe_origin(entry))
+    owner = derive_owner(origin, mount_paths) if origin else Owner()
+    if not lease.is_token:
+        is_intent = lease.making is not None
+        return (
+            None if is_intent else OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time)
+        )
+    if entry is None or entry.revoked:
+        return None
+    return OwnedLease(lease_id, lease.path, owner, True, entry.creation_time, entry.expire_time)
+
+
+async def list_owners(engine: "SystemEngine", request: Request) -> Response:
+    """Count the leases by owner, and list the owners with the most leases first."""
+    totals: defaultdict[Owner, OwnerTotals] = defaultdict(OwnerTotals)
+    now = engine.parts.now()
+    # The pipeline truncates a list to the policy's page limit, and the cursor must not skip the rest.
+    owners_max = min(OWNERS_MAX, request.page_limit or OWNERS_MAX)
+
+    def count_lease(lease: OwnedLease) -> bool:
+        if len(totals) == owners_max and lease.owner not in totals:
+            return False
+        totals[lease.owner].add(lease, now)
+        return True
+
+    cursor = await _scan_leases(engine, request.get("after", ""), count_lease)
+    ordered = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
+    key_info: dict[str, Any] = {}
+    for start in range(0, len(ordered), SLICE_LEASES):
+        async with engine.scans.run_slice():
+            for owner in ordered[start : start + SLICE_LEASES]:
+                key_info[owner.id] = _describe_owner(engine.parts, owner, totals[owner])
+    return Response(data={"keys": list(key_info), "key_info": key_info, "next": cursor})
+
+
+def _describe_owner(parts: Parts, owner: Owner, totals: OwnerTotals) -> dict[str, Any]:
+    entity = parts.identity.entity(owner.entity_id) if owner.entity_id else None
+    aliases = [] if entity is None else entity.aliases
+    mount = parts.mounts.get(owner.auth_mount)
+    login_name = next((alias.name for alias in aliases if mount and alias.mount_accessor == mount.accessor), "")
+    entity_name = "" if entity is None else entity.name
+    # An AppRole alias is named after its role ID, which is half of a credential: prefer the role.
+    label = f"role {owner.role}" if owner.role else login_name or entity_name or owner.label or owner.entity_id
+    return {
+        "name": f"{owner.auth_mount} {label}".strip() or UNKNOWN_ID,
+        "entity_id": owner.entity_id,
+        "entity_name": entity_name,
+        "auth_mount": owner.auth_mount,
+        "role": owner.role,
+        "leases": totals.tokens + totals.secrets,
+        "tokens": totals.tokens,
+        "secrets": totals.secrets,
+        "issued_last_hour": totals.issued_last_hour,
+        "expiring_next_hour": totals.expiring_next_hour,
+        "paths": dict(totals.paths.most_common(PATHS_MAX)),
+    }
+
+
+async def _collect_leases(engine: "SystemEngine", request: Request, limit: int) -> tuple[list[OwnedLease], str]:
+    """Return up to `limit` leases of the request's owner, and the next cursor."""
+    owner_id, leases = request.get("owner"), list[OwnedLease]()
+
+    def collect_lease(lease: OwnedLease) -> bool:
+        if lease.owner.id != owner_id:
+            return True
+        if len(leases) == limit:
+            return False
+        leases.append(lease)
+        return True
+
+    return leases, await _scan_leases(engine, request.get("after", ""), collect_lease)
+
+
+async def read_owner(engine: "SystemEngine", request: Request) -> Response:
+    """List the leases of one owner."""
+    limit: int = request.get("limit")
+    if not 1 <= limit <= LEASES_MAX:
+        raise BadRequest(f"limit must be between 1 and {LEASES_MAX}")
+    leases, cursor = await _collect_leases(engine, request, limit)
+    return Response(data={"leases": [_describe_lease(lease) for lease in leases], "next": cursor})
+
+
+def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
+    return {
+        "lease_id": lease.id,
+        "path": lease.path,
+        "type": "token" if lease.is_token else "secret",
+        "issue_time": format_micros(micros(lease.issue_time)),
+        "expire_time": format_micros(micros(lease.expire_time)) if lease.expire_time else None,
+    }
+
+
+async def revoke_owner(engine: "SystemEngine", request: Request) -> Response:
+    """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is spared."""
+    if request.get("owner") == UNKNOWN_ID:
+        raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")
+    leases, cursor = await _collect_leases(engine, request, LEASES_MAX)
+    own_lease_id = "" if request.auth is None else request.auth.lease_id
+    tokens = [] if request.get("keep_tokens") else [lease.id for lease in leases if lease.is_token]
+    warnings = ["The token of this request was not revoked."] if own_lease_id in tokens else []
+    tokens = [lease_id for lease_id in tokens if lease_id != own_lease_id]
+    secrets = [lease.id for lease in leases if not lease.is_token]
+    lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
+    for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
+        await engine.parts.leases.revoke_later(*lease_ids[start : start + REVOKE_BATCH_LEASES])
+    return Response(data={"tokens": len(tokens), "secrets": len(secrets), "next": cursor}, warnings=warnings)
+
+
+_AFTER: Final = Text("The `next` cursor of the previous response.", query=True, max_length=500)
+_NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.")
+_OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
+
+PATHS: Final = (
+    Path(
+        "leases/owners",
+        fields={"after": _AFTER},
+        list=list_owners,
+        sudo=True,
+        help="Count the leases by application.",
+        description="An owner is an entity with an auth mount and role. If `next` is set, repeat the request with it "
+        "and add up the counts.",
+    ),
+    Path(
+        "leases/owners/{owner}",
+        fields={
+            "owner": _OWNER,
+            "after": _AFTER,
+            "limit": Int(f"Maximum number of leases, up to {LEASES_MAX}.", default=LEASES_DEFAULT, query=True),
+        },
+        read=read_owner,
+        sudo=True,
+        answer={"leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."), "next": _NEXT},
+        help="List the leases of an application.",
+    ),
+    Path(
+        "leases/revoke-owner/{owner}",
+        fields={
+            "owner": _OWNER,
+            "after": Text("The `next` cursor of the previous response.", max_length=500),
+            "keep_tokens": Bool("Revoke only the secrets, and not the tokens.", default=False),
+        },
+        update=revoke_owner,
+        sudo=True,
+        where=Where.ACTIVE,
+        answer={
+            "tokens": Int("The number of tokens that were revoked, without their children."),
+            "secrets": Int("The number of secrets that were queued for revocation."),
+            "next": _NEXT,
+        },
+        help="Revoke the tokens and secrets of an application.",
+    ),
+)

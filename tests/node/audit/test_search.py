@@ -1,0 +1,69 @@
+"""The backward search of an audit file returns each matching response once, whatever the block boundaries."""
+
+import json
+
+import msgspec
+import pytest
+
+from strongroom_node.audit import search
+from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.search import SearchQuery, search_device
+from strongroom_node.audit.table import Device
+from strongroom_node.sdk.timestamps import format_micros, micros
+
+START = 1_700_000_000
+
+
+def format_records(number, path, padding=0):
+    request = {"id": str(number), "operation": "read", "path": path, "data": {"path": "kv/a", "x": "s3cret" * padding}}
+    auth = {"display_name": "ann", "client_token": "s3cret", "policy_results": {"allowed": True}}
+    record = {"time": format_micros(micros(START + 60 * number)), "auth": auth, "request": request}
+    lines = (json.dumps({**record, "type": kind}, separators=(",", ":")) for kind in ("request", "response"))
+    return "".join(f"@{line}\n" for line in lines)
+
+
+@pytest.fixture
+def log(tmp_path):
+    path = tmp_path / "audit.log"
+    records = (format_records(n, ("kv/a", "kv/ab", "kv/b")[n % 3], 500 if n == 30 else 1) for n in range(60))
+    path.write_text("not json\n" + "".join(records) + format_records(60, "kv/a")[:-9])
+    return path
+
+
+def search_pages(log, *paths, start_time=0.0, end_time=0.0, limit=100, position=None):
+    device = Device(uuid="u", path="file/", type="file", options={"file_path": str(log), "prefix": "@"})
+    pages = []
+    while not pages or position:
+        query = SearchQuery("file/", paths, start_time, end_time, limit, position)
+        pages.append(search_device(device, Folders((log.parent,)), query))
+        position = pages[-1].position
+    return pages
+
+
+def list_ids(pages):
+    return [int(access.request_id) for page in pages for access in page.accesses]
+
+
+@pytest.mark.parametrize("block_bytes", [1, 300, 1000, 1 << 20])
+@pytest.mark.parametrize(("limit", "scan_bytes"), [(1, 1 << 20), (7, 1), (100, 2000)])
+def test_each_match_is_returned_once_newest_first(log, monkeypatch, block_bytes, limit, scan_bytes):
+    monkeypatch.setattr(search, "BLOCK_BYTES", block_bytes)
+    monkeypatch.setattr(search, "SCAN_BYTES_MAX", scan_bytes)
+    pages = search_pages(log, "kv/a", limit=limit)
+    assert list_ids(pages) == list(range(57, -1, -3))
+    assert b"s3cret" not in msgspec.json.encode(pages)
+
+
+def test_prefix_and_time_range(log, monkeypatch):
+    monkeypatch.setattr(search, "BLOCK_BYTES", 1000)
+    (page,) = search_pages(log, "kv/a*", start_time=START + 60 * 50, end_time=START + 60 * 55)
+    assert list_ids([page]) == [55, 54, 52, 51]
+    assert page.searched_from > format_micros(micros(START + 60 * 40))
+
+
+def test_failures_are_reported(log):
+    assert "rotated" in search_pages(log, "kv/a", position=(log.stat().st_ino + 1, 10))[0].error
+    log.rename(log.with_name("old.log"))
+    assert "cannot be read" in search_pages(log, "kv/a")[0].error
+    log.symlink_to("old.log")
+    assert "cannot be read" in search_pages(log, "kv/a")[0].error

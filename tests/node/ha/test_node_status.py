@@ -1,0 +1,64 @@
+"""The active node derives each node's disk status and lag from its echoes."""
+
+import msgspec
+import pytest
+
+from strongroom_node.ha.node_status import STALE_SECONDS, NodeStatus, StatusTracker, encode_echo
+from strongroom_node.ha.roster import NodeRecord, decode_echo
+
+RECORD = NodeRecord(hostname="b")
+
+
+class ActiveNode:
+    def __init__(self):
+        self.time, self.index = 0.0, 10
+        self.tracker = StatusTracker(
+            "a", lambda: NodeStatus(applied_index=self.index, disk_status="ok"), lambda: self.time
+        )
+
+    def advance(self, seconds, entries):
+        self.time, self.index = self.time + seconds, self.index + entries
+        self.tracker.sample_index()
+
+
+def test_echo_with_a_status_is_still_a_node_record():
+    assert decode_echo(encode_echo(RECORD, NodeStatus(applied_index=1))) == RECORD
+
+
+@pytest.mark.parametrize(
+    "payload", [msgspec.msgpack.encode(RECORD), b"\xc1", msgspec.msgpack.encode({"disk_status": "?"})]
+)
+def test_status_of_an_older_node_or_an_invalid_echo_is_unknown(payload):
+    node = ActiveNode()
+    node.tracker.record_echo("b", payload)
+    assert set(node.tracker.describe("b").values()) == {None}
+
+
+def test_writes_after_an_echo_count_as_lag_only_once_the_echoes_stop():
+    node = ActiveNode()
+    node.tracker.record_echo(
+        "b", encode_echo(RECORD, NodeStatus(applied_index=10, disk_status="low", disk_free_bytes=5))
+    )
+    node.advance(1, 7)
+    assert node.tracker.describe("b") == {
+        "disk_status": "low",
+        "disk_free_bytes": 5,
+        "lag_entries": 0,
+        "lag_seconds": 0,
+    }
+    node.advance(STALE_SECONDS, 1)
+    assert node.tracker.describe("b") == {
+        "disk_status": None,
+        "disk_free_bytes": None,
+        "lag_entries": 8,
+        "lag_seconds": STALE_SECONDS,
+    }
+
+
+def test_lag_in_seconds_starts_at_the_first_missing_entry():
+    node = ActiveNode()
+    for _ in range(5):
+        node.advance(2, 10)
+    status = node.tracker.describe("b", replicated_index=35)
+    assert (status["lag_entries"], status["lag_seconds"]) == (25, 4.0)
+    assert node.tracker.describe("a")["lag_entries"] == 0
