@@ -3,6 +3,7 @@
 import hashlib
 from typing import Final
 
+from strongroom_node.engines.transit import responses
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
@@ -97,7 +98,7 @@ _RANDOM_FIELDS: Final[dict[str, Field]] = {
     "drbg": Ignored("Random bytes always come from the kernel's generator."),
 }
 _HASH_FIELDS: Final[dict[str, Field]] = {
-    "input": Text("Input to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX),
+    "input": Text("Input to hash, in base64.", required=True, max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "algorithm": Text("sha2-224, sha2-256, sha2-384, sha2-512, or sha3- with the same sizes.", default="sha2-256"),
     "format": Text("hex or base64.", default="hex"),
 }
@@ -121,12 +122,20 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             where=Where.ANY,
             help="Generate random bytes.",
         ),
-        Path(f"{prefix}hash", fields=_HASH_FIELDS, update=digest, where=Where.ANY, help="Hash data."),
+        Path(
+            f"{prefix}hash",
+            fields=_HASH_FIELDS,
+            update=digest,
+            where=Where.ANY,
+            answer=responses.HASH,
+            help="Hash data.",
+        ),
         Path(
             f"{prefix}hash/{{urlalgorithm}}",
             fields={**_HASH_FIELDS, "urlalgorithm": Text("Hash algorithm.")},
             update=digest,
             where=Where.ANY,
+            answer=responses.HASH,
             help="Hash data.",
         ),
     )

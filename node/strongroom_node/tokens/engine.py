@@ -14,6 +14,7 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import creation, responses
 from strongroom_node.tokens.mount import TokenEngine
+from strongroom_node.tokens.responses import TOKEN_DETAILS
 from strongroom_node.tokens.role_paths import ROLE_PATHS
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.store import require_renewable
@@ -281,13 +282,22 @@ PATHS: Final = (
         update=create_by_role,
         help="Make a token within the limits of a role.",
     ),
-    Path("lookup", fields=_TOKEN, read=lookup, update=lookup, where=Where.ANY, help="Show a token's properties."),
+    Path(
+        "lookup",
+        fields=_TOKEN,
+        read=lookup,
+        update=lookup,
+        where=Where.ANY,
+        answer=TOKEN_DETAILS,
+        help="Show a token's properties.",
+    ),
     Path(
         "lookup-self",
         fields=_TOKEN,
         read=lookup_self,
         update=lookup_self,
         where=Where.ANY,
+        answer=TOKEN_DETAILS,
         help="Show the caller's properties.",
     ),
     Path(
@@ -295,6 +305,7 @@ PATHS: Final = (
         fields=_ACCESSOR,
         update=lookup_accessor,
         where=Where.ANY,
+        answer=TOKEN_DETAILS,
         help="Show a token's properties by accessor.",
     ),
     Path(

@@ -55,7 +55,8 @@ export async function openShell(signal) {
   openPage(state);
   return () => h("div", { class: state.isMenuOpen ? "shell menu-open" : "shell" },
     h("header", { class: "topbar" }, TopBar(state)),
-    Sidebar({ path: currentRoute().path, onclick: () => (state.isMenuOpen = false) }),
+    Sidebar({ path: currentRoute().path.replace(/^sys\/(?:mounts\/)?(.+\/)tune$/, "$1"), pageID: state.id,
+      onclick: () => (state.isMenuOpen = false) }),
     h("main", { key: state.view, "aria-busy": state.isLoading, "data-page": state.id }, state.view()),
     StatusRegion(), DialogLayer());
 }

@@ -20,8 +20,8 @@ ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("What names the role i
 ROLE_FIELDS: Final[dict[str, Field]] = {
     "bind_secret_id": Bool("Whether a login needs a secret id.", default=True),
     "secret_id_bound_cidrs": StringList("Addresses or CIDR blocks from which a secret id may be used."),
-    "secret_id_num_uses": Int("How many logins a secret id is good for; 0 for any number."),
-    "secret_id_ttl": Duration("How long a secret id lives; 0 for ever."),
+    "secret_id_num_uses": Int("How many logins a secret id is good for; 0 for any number.", common=True),
+    "secret_id_ttl": Duration("How long a secret id lives; 0 for ever.", common=True),
     **TOKEN_FIELDS,
     "bound_cidr_list": StringList("Use secret_id_bound_cidrs.", deprecated=True),
     "period": REPLACED_FIELDS["period"],

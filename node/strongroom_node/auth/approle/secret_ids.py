@@ -16,7 +16,7 @@ from strongroom_node.auth.approle.secret_id_store import (
 )
 from strongroom_node.sdk.cidr import is_within, parse_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, StringList, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -204,24 +204,39 @@ _NEW_FIELDS: Final[dict[str, Field]] = {
 _SECRET_ID_FIELD: Final[dict[str, Field]] = {"secret_id": Text("The secret id.", secret=True)}
 _ACCESSOR_FIELDS: Final[dict[str, Field]] = {**NAME_FIELD, "secret_id_accessor": Text("Accessor of the secret id.")}
 
+_ACCESSOR = {
+    "secret_id_accessor": Text("Accessor of the secret ID."),
+    "secret_id_ttl": Duration("TTL of the secret ID; 0 for no expiry."),
+}
+_NEW_SECRET_ID = {"secret_id": Text("The secret ID. It cannot be read again.", secret=True), **_ACCESSOR}
+_SECRET_ID_DETAILS = {
+    **_ACCESSOR,
+    "metadata": Map("Metadata of the secret ID."),
+    "cidr_list": StringList("Networks from which the secret ID may log in."),
+    "token_bound_cidrs": StringList("Networks from which its tokens may be used."),
+}
+
 PATHS = (
     Path(
         "role/{role_name}/secret-id",
         fields={**_NEW_FIELDS, **PAGE_FIELDS},
         update=generate,
         list=list_accessors,
+        answer=_NEW_SECRET_ID,
         help="Make a secret id, or list the accessors of those there are.",
     ),
     Path(
         "role/{role_name}/custom-secret-id",
         fields={**_NEW_FIELDS, **_SECRET_ID_FIELD},
         update=assign,
+        answer=_NEW_SECRET_ID,
         help="Make a secret id of the caller's choice.",
     ),
     Path(
         "role/{role_name}/secret-id/lookup",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=look_up,
+        answer=_SECRET_ID_DETAILS,
         help="Look at a secret id.",
     ),
     Path(
@@ -235,6 +250,7 @@ PATHS = (
         "role/{role_name}/secret-id-accessor/lookup",
         fields=_ACCESSOR_FIELDS,
         update=look_up_accessor,
+        answer=_SECRET_ID_DETAILS,
         help="Look at a secret id by its accessor.",
     ),
     Path(

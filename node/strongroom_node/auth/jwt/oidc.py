@@ -213,6 +213,7 @@ PATHS = (
         read=callback,
         unauthenticated=True,
         where=Where.ACTIVE,
+        side_effects=True,
         help="Finish a login with what the provider sent back.",
     ),
     Path(
@@ -221,6 +222,7 @@ PATHS = (
         update=posted,
         unauthenticated=True,
         where=Where.ACTIVE,
+        side_effects=True,
         help="Finish a login with what the provider sent back.",
     ),
 )

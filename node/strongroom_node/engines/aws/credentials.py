@@ -30,7 +30,7 @@ async def _issue_credentials(engine: AWSEngine, request: Request) -> Response | 
 
 
 _FIELDS: Final = {
-    "name": Text("Name of the role."),
+    "name": Text("Name of the role.", of="roles"),
     "role_arn": Text("Which AWS role to assume, if there are several."),
     "role_session_name": Text("Name of the session of an assumed role."),
     "ttl": Duration("How long the session lasts; users last as long as config/lease says."),
@@ -44,6 +44,13 @@ PATHS = tuple(
         read=_issue_credentials,
         update=_issue_credentials,
         where=Where.ACTIVE,
+        answer={
+            "access_key": Text("ID of the access key."),
+            "secret_key": Text("The secret access key.", secret=True),
+            "session_token": Text("Token of an STS session.", secret=True),
+            "arn": Text("ARN of an STS session."),
+        },
+        side_effects=True,
         help="Make credentials.",
     )
     for folder in ("creds", "sts")

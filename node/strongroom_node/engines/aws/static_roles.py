@@ -214,5 +214,11 @@ PATHS = (
         help="Manage users whose keys are rotated.",
         list_help="List these users' roles.",
     ),
-    Path("static-creds/{name}", read=_read_key, help="Read the newest key of a static role."),
+    Path(
+        "static-creds/{name}",
+        read=_read_key,
+        answer={"access_key": Text("ID of the access key."), "secret_key": Text("The secret access key.", secret=True)},
+        fields={"name": Text("Name of the static role.", of="static-roles")},
+        help="Read the newest key of a static role.",
+    ),
 )

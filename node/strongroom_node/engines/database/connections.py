@@ -27,7 +27,7 @@ from strongroom_node.engines.database.usernames import new_name
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text, Unsupported
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -36,11 +36,15 @@ from strongroom_node.sdk.rotation import Account, Passwords
 
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
-    "plugin_name": Text("Kind of the database, such as postgresql-database-plugin."),
-    "connection_url": Text("Where it is, with {{username}} and {{password}} in it."),
-    "username": Text("User that makes the others."),
-    "password": Text("Password of that user.", secret=True),
-    "allowed_roles": StringList("Roles that may use the connection; * stands for any characters. None if not given."),
+    "plugin_name": Text(
+        "Kind of the database, such as postgresql-database-plugin.", of="/sys/plugins/catalog/database"
+    ),
+    "connection_url": Text("Where it is, with {{username}} and {{password}} in it.", common=True),
+    "username": Text("User that makes the others.", common=True),
+    "password": Text("Password of that user.", secret=True, common=True),
+    "allowed_roles": StringList(
+        "Roles that may use the connection; * stands for any characters. None if not given.", common=True
+    ),
     "verify_connection": Bool("Whether to log in before anything is stored.", default=True),
     "password_policy": Text("Policy by which passwords are made."),
     "username_template": Text("Template of the names of users."),
@@ -282,9 +286,18 @@ PATHS = (
         delete=_delete,
         has_create=True,
         setting=False,  # the read response differs in shape from the write request
+        answer={
+            "connection_details": Map("The settings of the connection, without secrets."),
+            "root_credentials_rotate_statements": StringList("The value of `root_rotation_statements`."),
+        },
         help="Configure the connection to a database.",
         list_help="List connections.",
     ),
-    Path("reset/{name}", update=_reset, help="Log in to a database anew."),
+    Path(
+        "reset/{name}",
+        update=_reset,
+        fields={"name": Text("Name of the connection.", of="config")},
+        help="Log in to a database anew.",
+    ),
     Path("reload/{plugin_name}", update=_reload, help="Log in anew to all databases of a kind."),
 )

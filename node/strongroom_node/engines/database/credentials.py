@@ -270,9 +270,11 @@ USER: Final = SecretType("creds", _revoke_user, _renew, _revoke_users, _extend_e
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.")},
+        fields={"name": Text("Name of the role.", of="roles")},
         read=_issue_credentials,
         where=Where.ACTIVE,
+        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        side_effects=True,
         help="Make a user of a database, which is removed with its lease.",
     ),
 )

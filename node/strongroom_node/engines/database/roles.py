@@ -24,15 +24,17 @@ STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_stat
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection."),
-    "creation_statements": Statements("Statements that make a user, with {{name}}, {{password}} and {{expiration}}."),
+    "db_name": Text("Name of the connection.", of="config"),
+    "creation_statements": Statements(
+        "Statements that make a user, with {{name}}, {{password}} and {{expiration}}.", common=True
+    ),
     "revocation_statements": Statements("Statements that remove it; the usual ones if not given."),
     "renew_statements": Statements("Statements that give it a new end; the usual one if not given."),
     "rollback_statements": Statements(
         "Statements that remove a user that was made in part, where there are no transactions."
     ),
-    "default_ttl": Duration("How long a user lasts."),
-    "max_ttl": Duration("How long it may last with renewals."),
+    "default_ttl": Duration("How long a user lasts.", common=True),
+    "max_ttl": Duration("How long it may last with renewals.", common=True),
     "credential_type": Text("Kind of credentials: password.", default="password"),
     "credential_config": KeyValue("For passwords: password_policy."),
     "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),

@@ -6,6 +6,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.password_rotation import REQUEST_SECONDS, Rotation, next_rotation, next_window
 from strongroom_node.engines.database.records import CONFIGS
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
+from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
@@ -81,12 +82,20 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
 ROTATE: Final = TaskType("rotate-root", _run_scheduled_rotation)
 
 PATHS = (
-    Path("rotate-root/{name}", update=_rotate_now, help="Change the password of a connection's own user."),
+    Path(
+        "rotate-root/{name}",
+        update=_rotate_now,
+        fields={"name": Text("Name of the connection.", of="config")},
+        help="Change the password of a connection's own user.",
+    ),
     Path(
         "root-creds/{name}",
         read=_read,
         sudo=True,
         where=Where.ACTIVE,
+        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        fields={"name": Text("Name of the connection.", of="config")},
+        side_effects=True,
         help="Show the password of a connection's own user, which changes an hour later.",
     ),
 )

@@ -34,10 +34,10 @@ from strongroom_node.sdk.timestamps import format_micros, micros
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection."),
-    "username": Text("User whose password changes."),
+    "db_name": Text("Name of the connection.", of="config"),
+    "username": Text("User whose password changes.", common=True),
     "second_username": Text("Second user. The two take turns: what was read works until the rotation after the next."),
-    "rotation_period": Duration("Time between rotations."),
+    "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Times of rotations instead, as a cron line in UTC."),
     "rotation_window": Duration("For how long after each of these times it may be done."),
     "rotation_statements": Statements("Statements that change the password; the usual one if not given."),
@@ -315,7 +315,20 @@ PATHS = (
         "static-creds/{name}",
         read=_read,
         record=STATIC.locate,
+        answer={
+            "username": Text("Name of the user."),
+            "password": Text("Password of the user.", secret=True),
+            "ttl": Duration("Time until the next rotation."),
+            "rotation_period": Duration("Interval between rotations."),
+            "rotation_schedule": Text("Schedule of rotations."),
+        },
+        fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Read the user of a static role, and its password.",
     ),
-    Path("rotate-role/{name}", update=_rotate_now, help="Change the password of a static role now."),
+    Path(
+        "rotate-role/{name}",
+        update=_rotate_now,
+        fields={"name": Text("Name of the static role.", of="static-roles")},
+        help="Change the password of a static role now.",
+    ),
 )

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
@@ -179,7 +180,7 @@ _FIELDS: Final[dict[str, Field]] = {
 _ID: Final[dict[str, Field]] = {"id": Text("Id of the entity.")}
 
 PATHS = (
-    Path("entity", fields={**_FIELDS, **_ID}, update=write, help="Make or change an entity."),
+    Path("entity", fields={**_FIELDS, **_ID}, update=write, answer=responses.ENTITY, help="Make or change an entity."),
     Path(
         "entity/batch-delete",
         fields={"entity_ids": StringList("Ids of the entities.")},
@@ -194,6 +195,7 @@ PATHS = (
         read=read_by_id,
         update=write_by_id,
         delete=delete_by_id,
+        answer=responses.ENTITY,
         help="Read, change or remove an entity.",
     ),
     Path(
@@ -202,6 +204,7 @@ PATHS = (
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,
+        answer=responses.ENTITY,
         help="Read, make, change or remove an entity by its name.",
     ),
 )

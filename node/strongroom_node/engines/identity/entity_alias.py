@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     checked_metadata,
@@ -137,7 +138,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
     return (
-        Path(prefix, fields=_FIELDS, update=write, help="Make or change an entity alias."),
+        Path(prefix, fields=_FIELDS, update=write, answer=responses.ALIAS, help="Make or change an entity alias."),
         Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by id."),
         Path(
             f"{prefix}/id/{{id}}",
@@ -145,6 +146,7 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             read=read,
             update=write,
             delete=delete,
+            answer=responses.ALIAS,
             help="Read, change or remove an entity alias.",
         ),
     )

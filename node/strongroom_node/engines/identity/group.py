@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
@@ -252,7 +253,7 @@ _FIELDS: Final[dict[str, Field]] = {
 _ID: Final[dict[str, Field]] = {"id": Text("Id of the group.")}
 
 PATHS = (
-    Path("group", fields={**_FIELDS, **_ID}, update=write, help="Make or change a group."),
+    Path("group", fields={**_FIELDS, **_ID}, update=write, answer=responses.GROUP, help="Make or change a group."),
     Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by id."),
     Path("group/name", fields=PAGE_FIELDS, list=list_names, help="List groups by name."),
     Path(
@@ -261,6 +262,7 @@ PATHS = (
         read=read_by_id,
         update=write_by_id,
         delete=delete_by_id,
+        answer=responses.GROUP,
         help="Read, change or remove a group.",
     ),
     Path(
@@ -269,6 +271,7 @@ PATHS = (
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,
+        answer=responses.GROUP,
         help="Read, make, change or remove a group by its name.",
     ),
 )

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, checked_name, describe_alias
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
@@ -111,7 +112,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("group-alias", fields=_FIELDS, update=write, help="Make or change a group alias."),
+    Path("group-alias", fields=_FIELDS, update=write, answer=responses.ALIAS, help="Make or change a group alias."),
     Path("group-alias/id", fields=PAGE_FIELDS, list=list_ids, help="List group aliases by id."),
     Path(
         "group-alias/id/{id}",
@@ -119,6 +120,7 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
+        answer=responses.ALIAS,
         help="Read, change or remove a group alias.",
     ),
 )

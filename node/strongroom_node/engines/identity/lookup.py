@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.engines.identity import entity, group
+from strongroom_node.engines.identity import entity, group, responses
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -70,6 +70,20 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("lookup/entity", fields=_FIELDS, update=lookup_entity, where=Where.ANY, help="Find an entity."),
-    Path("lookup/group", fields=_FIELDS, update=lookup_group, where=Where.ANY, help="Find a group."),
+    Path(
+        "lookup/entity",
+        fields=_FIELDS,
+        update=lookup_entity,
+        where=Where.ANY,
+        answer=responses.ENTITY,
+        help="Find an entity.",
+    ),
+    Path(
+        "lookup/group",
+        fields=_FIELDS,
+        update=lookup_group,
+        where=Where.ANY,
+        answer=responses.GROUP,
+        help="Find a group.",
+    ),
 )

@@ -41,17 +41,19 @@ class _NameList(Text):
     is_comma_separated = True
 
 
-CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX)
+CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX, common=True)
 FIELDS: Final[dict[str, Field]] = {
-    "common_name": Text("Common name of the subject; also a SAN if it is a host or an address.", **_TEXT_LIMIT),
-    "alt_names": _NameList("Further host names and email addresses, with commas.", **_LIST_LIMITS),
+    "common_name": Text(
+        "Common name of the subject; also a SAN if it is a host or an address.", **_TEXT_LIMIT, common=True
+    ),
+    "alt_names": _NameList("Further host names and email addresses, with commas.", **_LIST_LIMITS, common=True),
     "ip_sans": StringList("IP addresses.", **_LIST_LIMITS),
     "uri_sans": StringList("URIs.", **_LIST_LIMITS),
     "other_sans": StringList("Other names, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
     "serial_number": Text("Serial number in the subject, as of a device; not that of the certificate.", **_TEXT_LIMIT),
     "user_ids": StringList("User ids in the subject.", **_LIST_LIMITS),
     "exclude_cn_from_sans": Bool("Whether the common name stands in the subject only."),
-    "ttl": Duration("How long the certificate lasts; the role's time if not given."),
+    "ttl": Duration("How long the certificate lasts; the role's time if not given.", common=True),
     "not_before": Text("When it begins, as 2030-01-31T00:00:00Z."),
     "not_after": Text("When it ends, in place of `ttl`."),
 }

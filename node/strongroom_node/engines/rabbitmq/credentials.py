@@ -87,9 +87,11 @@ USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease)
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.")},
+        fields={"name": Text("Name of the role.", of="roles")},
         read=_create_user,
         where=Where.ACTIVE,
+        answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
+        side_effects=True,
         help="Make a user.",
     ),
 )

@@ -147,11 +147,12 @@ PATHS = (
     Path(
         "creds/{role}",
         fields={
-            "role": Text("Name of the role."),
+            "role": Text("Name of the role.", of="roles"),
             "ip": Text("Address of the host.", required=True),
             "username": Text("User of the host; the role's default if not given."),
         },
         update=make,
+        answer={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
         help="Make a one-time password.",
     ),
     Path(
@@ -166,6 +167,7 @@ PATHS = (
         fields={"ip": Text("Address of the host.", required=True)},
         update=lookup,
         where=Where.ANY,
+        answer={"roles": StringList("The roles that cover the address.")},
         help="List the roles that give passwords for a host.",
     ),
     *ZERO_ADDRESS.paths(

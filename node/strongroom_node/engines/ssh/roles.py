@@ -92,14 +92,14 @@ async def list_names(engine: SSHEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role."),
     "key_type": Text("`ca` to sign keys, `otp` for one-time passwords.", required=True, choices=("ca", "otp")),
-    "default_user": Text("User if a request names none."),
-    "allowed_users": Text("Users that requests may name, with commas; * for all."),
+    "default_user": Text("User if a request names none.", common=True),
+    "allowed_users": Text("Users that requests may name, with commas; * for all.", common=True),
     # one-time passwords
-    "cidr_list": Text("Blocks of hosts' addresses, with commas."),
+    "cidr_list": Text("Blocks of hosts' addresses, with commas.", common=True),
     "exclude_cidr_list": Text("Blocks within those that are not allowed."),
     "port": Int("Port that answers tell.", default=PORT_DEFAULT),
     # certificates
-    "allow_user_certificates": Bool("Whether keys of users are signed."),
+    "allow_user_certificates": Bool("Whether keys of users are signed.", common=True),
     "allow_host_certificates": Bool("Whether keys of hosts are signed."),
     "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
     "allowed_users_template": Bool("Whether `allowed_users` has identity templates."),
@@ -118,7 +118,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "allowed_user_key_lengths": Map(
         "Types of keys that are signed, each with its bits or a list of them; all if empty."
     ),
-    "ttl": Duration("How long certificates last if a request does not say."),
+    "ttl": Duration("How long certificates last if a request does not say.", common=True),
     "max_ttl": Duration("How long certificates may last."),
     "not_before_duration": Duration("How long before now certificates begin, for clocks that are late.", default=30),
     "algorithm_signer": Text("Signature of an RSA authority.", default="default", choices=SIGNERS),

@@ -214,7 +214,7 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "role": Text("Name of the role."),
+    "role": Text("Name of the role.", of="roles"),
     "cert_type": Text("Whose key it is: `user` or `host`.", default="user", choices=tuple(TYPES)),
     "valid_principals": Text("Users or host names that the certificate is good for, with commas."),
     "ttl": Duration("How long it lasts; the role's if not given."),
@@ -229,6 +229,7 @@ PATHS = (
         fields={**_FIELDS, "public_key": Text("The public key as OpenSSH writes it.", required=True)},
         update=sign_key,
         where=Where.ANY,
+        answer={"signed_key": Text("The SSH certificate."), "serial_number": Text("Serial number of the certificate.")},
         help="Sign an SSH key.",
     ),
     Path(
@@ -240,6 +241,12 @@ PATHS = (
         },
         update=issue,
         where=Where.ANY,
+        answer={
+            "signed_key": Text("The SSH certificate."),
+            "serial_number": Text("Serial number of the certificate."),
+            "private_key": Text("The private key. It cannot be read again.", secret=True),
+            "private_key_type": Text("Type of the private key."),
+        },
         help="Make a key pair and sign it.",
     ),
 )

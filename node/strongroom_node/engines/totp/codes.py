@@ -56,9 +56,10 @@ def _require_key(key: Key | None, request: Request) -> Key:
 PATHS = (
     Path(
         "code/{name}",
-        fields={"name": Text("Name of the key."), "code": Text("The code to check.", secret=True)},
+        fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to check.", secret=True)},
         read=read,
         update=check,
+        answer={"code": Text("The current code.", secret=True)},
         help="Read the code of now, or check one.",
     ),
 )

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit import gojson
+from strongroom_node.engines.transit import gojson, responses
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_version, tx_stored
 from strongroom_node.engines.transit.record import Key, Stamp
 from strongroom_node.engines.transit.wire_format import decoded
@@ -73,9 +73,11 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "backup/{name}",
-        fields={"name": Text("Name of the key.")},
+        fields={"name": Text("Name of the key.", of="keys")},
         read=backup,
         where=Where.ACTIVE,
+        answer=responses.BACKUP,
+        side_effects=True,
         help="Back up a key.",
     ),
     Path("restore", fields=_FIELDS, update=restore, help="Restore a key from a backup."),

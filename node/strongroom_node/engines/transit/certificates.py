@@ -7,7 +7,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.asymmetric import Private, Public, SigningVersion, public_der
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, put_version, tx_stored
 from strongroom_node.engines.transit.key_types import Family, Kind
@@ -158,6 +158,7 @@ PATHS = (
         },
         update=sign_request,
         where=Where.ANY,
+        answer=responses.CSR,
         help="Make a certificate signing request for a key.",
     ),
     Path(

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, TransitEngine, delete_versions, put_new_version
 from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe
 from strongroom_node.engines.transit.record import Config
@@ -132,18 +132,21 @@ PATHS = (
             "auto_rotate_period": Duration("How often the key rotates by itself: 0 for never, or an hour or more."),
         },
         update=configure,
+        answer=responses.KEY,
         help="Configure a key.",
     ),
     Path(
         "keys/{name}/rotate",
         fields={"name": _NAME, **MANAGED_KEY_FIELDS},
         update=rotate,
+        answer=responses.KEY,
         help="Add a version to a key.",
     ),
     Path(
         "keys/{name}/trim",
         fields={"name": _NAME, "min_available_version": Int("Oldest version to keep.")},
         update=trim,
+        answer=responses.KEY,
         help="Remove old versions of a key for ever.",
     ),
     Path(

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     STATUS_FIELDS,
@@ -172,8 +172,8 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key."),
-    "ciphertext": Text("The ciphertext as it came from encrypting.", max_length=BULK_LENGTH_MAX),
+    "name": Text("Name of the key.", of="keys"),
+    "ciphertext": Text("The ciphertext as it came from encrypting.", max_length=BULK_LENGTH_MAX, common=True),
     "associated_data": Text("The associated data that were given to encrypt, in base64.", max_length=BULK_LENGTH_MAX),
 }
 
@@ -189,6 +189,7 @@ PATHS = (
         },
         update=decrypt,
         where=Where.ANY,
+        answer=responses.PLAINTEXT,
         help="Decrypt a ciphertext or a batch of them.",
     ),
     Path(
@@ -201,6 +202,7 @@ PATHS = (
         },
         update=rewrap,
         where=Where.ANY,
+        answer=responses.CIPHERTEXT,
         help="Encrypt ciphertexts anew with the newest version of their key.",
     ),
 )

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
@@ -181,8 +181,10 @@ PATHS = (
             **ITEM_FIELDS,
             **BATCH_FIELDS,
             **STATUS_FIELDS,
-            "name": Text("Name of the key."),
-            "plaintext": Text("What to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX),
+            "name": Text("Name of the key.", of="keys"),
+            "plaintext": Text(
+                "What to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX, base64=True, common=True
+            ),
             "associated_data": _ASSOCIATED_FIELD,
             "padding_scheme": PADDING_FIELD,
             "iv": Ignored("AES-CBC keys are not supported, and no other key type takes an IV."),
@@ -193,20 +195,25 @@ PATHS = (
         exists=exists,
         where=Where.ANY,
         writes=lambda engine, names: engine.key(names["name"]) is None,
+        answer=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
     ),
     Path(
         "datakey/{plaintext}/{name}",
         fields={
             **ITEM_FIELDS,
-            "plaintext": Text('"plaintext" to be shown the data key, "wrapped" to get it encrypted only.'),
-            "name": Text("Name of the key."),
+            "plaintext": Text(
+                '"plaintext" to be shown the data key, "wrapped" to get it encrypted only.',
+                choices=("plaintext", "wrapped"),
+            ),
+            "name": Text("Name of the key.", of="keys"),
             "associated_data": _ASSOCIATED_FIELD,
             "padding_scheme": PADDING_FIELD,
             "bits": Int("Bits of the data key: 128, 256 or 512.", default=256),
         },
         update=data_key,
         where=Where.ANY,
+        answer=responses.DATA_KEY,
         help="Make a data key.",
     ),
 )

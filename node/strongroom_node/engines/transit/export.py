@@ -5,7 +5,7 @@ from typing import Final, cast
 
 from cryptography.hazmat.primitives import serialization
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.asymmetric import load_private, public_text
 from strongroom_node.engines.transit.certificates import chain_text
 from strongroom_node.engines.transit.engine import TransitEngine
@@ -100,16 +100,25 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "type": Text("encryption-key, signing-key, hmac-key, public-key or certificate-chain."),
-    "name": Text("Name of the key."),
+    "type": Text(
+        "What to export.", choices=("encryption-key", "signing-key", "hmac-key", "public-key", "certificate-chain")
+    ),
+    "name": Text("Name of the key.", of="keys"),
 }
 
 PATHS = (
-    Path("export/{type}/{name}", fields=_FIELDS, read=export, help="Export all versions of a key."),
+    Path(
+        "export/{type}/{name}",
+        fields=_FIELDS,
+        read=export,
+        answer=responses.EXPORT,
+        help="Export all versions of a key.",
+    ),
     Path(
         "export/{type}/{name}/{version}",
         fields={**_FIELDS, "version": Text("Number of a version, or latest.")},
         read=export,
+        answer=responses.EXPORT,
         help="Export one version of a key.",
     ),
 )

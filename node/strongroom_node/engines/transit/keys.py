@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.asymmetric import Ed25519Version, public_text
 from strongroom_node.engines.transit.certificates import chain_text
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_new_version
@@ -235,12 +235,14 @@ PATHS = (
         "keys/{name}",
         fields={
             "name": _NAME,
-            "type": Text("Type of the key.", default=KIND_DEFAULT, choices=tuple(KINDS)),
+            "type": Text("Type of the key.", default=KIND_DEFAULT, choices=tuple(KINDS), common=True),
             "derived": Bool("Whether every use of the key needs a context."),
             "convergent_encryption": Bool("Whether the same text encrypts to the same; needs `derived`."),
             "exportable": Bool("Whether the key may be exported; cannot be taken back."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up; cannot be taken back."),
-            "auto_rotate_period": Duration("How often the key rotates by itself: 0 for never, or an hour or more."),
+            "auto_rotate_period": Duration(
+                "How often the key rotates by itself: 0 for never, or an hour or more.", common=True
+            ),
             "key_size": Int("Bytes of a key of type hmac."),
             "context": Text("Context whose public key is shown, in base64.", query=True),
             **MANAGED_KEY_FIELDS,
@@ -249,6 +251,7 @@ PATHS = (
         read=read,
         write=create,
         delete=delete,
+        answer=responses.KEY,
         help="Make, read and delete keys.",
         list_help="List the names of keys.",
     ),

@@ -4,7 +4,7 @@ import hmac
 from functools import partial
 from typing import Final
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     Item,
@@ -95,19 +95,22 @@ async def make(engine: TransitEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key."),
-    "input": Text("Data, in base64.", max_length=BULK_LENGTH_MAX),
+    "name": Text("Name of the key.", of="keys"),
+    "input": Text("Data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "algorithm": Text("sha1, sha2-224 to sha2-512, or sha3-224 to sha3-512.", default=HASH_DEFAULT),
     "key_version": Int("Version to use; the newest if 0."),
 }
 
 PATHS = (
-    Path("hmac/{name}", fields=_FIELDS, update=make, where=Where.ANY, help="Make an HMAC of data."),
+    Path(
+        "hmac/{name}", fields=_FIELDS, update=make, where=Where.ANY, answer=responses.HMAC, help="Make an HMAC of data."
+    ),
     Path(
         "hmac/{name}/{urlalgorithm}",
         fields={**_FIELDS, "urlalgorithm": Text("Hash algorithm; wins over the body's.")},
         update=make,
         where=Where.ANY,
+        answer=responses.HMAC,
         help="Make an HMAC of data.",
     ),
 )

@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Final, cast
 
-from strongroom_node.engines.transit import record
+from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.asymmetric import SigningVersion, public_text
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
@@ -186,8 +186,8 @@ def _is_signature_batch(items: list[ToVerify]) -> bool:
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key."),
-    "input": Text("What is signed, in base64.", max_length=BULK_LENGTH_MAX),
+    "name": Text("Name of the key.", of="keys"),
+    "input": Text("What is signed, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "context": Text("Context of a derived key, in base64."),
     "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none.", default=HASH_DEFAULT),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),
@@ -200,28 +200,39 @@ _FIELDS: Final[dict[str, Field]] = {
 _SIGN_FIELDS: Final[dict[str, Field]] = {**_FIELDS, "key_version": Int("Version to use; the newest if 0.")}
 _VERIFY_FIELDS: Final[dict[str, Field]] = {
     **_FIELDS,
-    "signature": Text("The signature as it came from signing."),
-    "hmac": Text("The HMAC as it came from making it."),
+    "signature": Text("The signature as it came from signing.", common=True),
+    "hmac": Text("The HMAC as it came from making it.", common=True),
     "cmac": Unsupported("CMAC keys are not supported; use an HMAC."),
     "mac_length": Ignored("It applies to CMAC keys, which are not supported."),
 }
 _ALGORITHM: Final = Text("Hash algorithm; wins over the body's.")
 
 PATHS = (
-    Path("sign/{name}", fields=_SIGN_FIELDS, update=sign, where=Where.ANY, help="Sign data."),
+    Path(
+        "sign/{name}", fields=_SIGN_FIELDS, update=sign, where=Where.ANY, answer=responses.SIGNATURE, help="Sign data."
+    ),
     Path(
         "sign/{name}/{urlalgorithm}",
         fields={**_SIGN_FIELDS, "urlalgorithm": _ALGORITHM},
         update=sign,
         where=Where.ANY,
+        answer=responses.SIGNATURE,
         help="Sign data.",
     ),
-    Path("verify/{name}", fields=_VERIFY_FIELDS, update=verify, where=Where.ANY, help="Verify a signature or an HMAC."),
+    Path(
+        "verify/{name}",
+        fields=_VERIFY_FIELDS,
+        update=verify,
+        where=Where.ANY,
+        answer=responses.VERIFICATION,
+        help="Verify a signature or an HMAC.",
+    ),
     Path(
         "verify/{name}/{urlalgorithm}",
         fields={**_VERIFY_FIELDS, "urlalgorithm": _ALGORITHM},
         update=verify,
         where=Where.ANY,
+        answer=responses.VERIFICATION,
         help="Verify a signature or an HMAC.",
     ),
 )

@@ -9,7 +9,7 @@ from typing import Final, cast
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
-from strongroom_node.engines.transit import versions
+from strongroom_node.engines.transit import responses, versions
 from strongroom_node.engines.transit.asymmetric import SEED_BYTES, Private, RSAVersion, public_der, public_text
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.export import asked_versions
@@ -212,18 +212,22 @@ PATHS = (
         "wrapping_key",
         read=read_wrapping_key,
         where=Where.ACTIVE,
+        answer=responses.WRAPPING_KEY,
+        side_effects=True,
         help="Read the public key that keys to import are wrapped for.",
     ),
     Path(
         "byok-export/{destination}/{source}",
         fields=_BYOK_FIELDS,
         read=wrapped_export,
+        answer=responses.EXPORT,
         help="Export a key, wrapped for another.",
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",
         fields={**_BYOK_FIELDS, "version": Text("Number of a version, or latest.")},
         read=wrapped_export,
+        answer=responses.EXPORT,
         help="Export one version of a key, wrapped for another.",
     ),
 )

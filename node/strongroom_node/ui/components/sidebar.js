@@ -21,13 +21,14 @@ function listEntries(group, path) {
   ];
 }
 
-export function Sidebar({ path, onclick }) {
+export function Sidebar({ path, pageID, onclick }) {
   const Entry = (entry, isCurrent) => h("li", null,
     h("a", { href: link(entry.path), "aria-current": isCurrent ? "page" : null, onclick },
       Icon(entry.icon), h("span", null, entry.title)));
   const groups = GROUPS.map((group) => [group, listEntries(group, path)]).filter(([, entries]) => entries.length);
   const [current] = groups.flatMap(([, entries]) => entries)
-    .filter((entry) => entry.path && `${path}/`.startsWith(entry.path)).sort((a, b) => b.path.length - a.path.length);
+    .filter((entry) => entry.path && (entry.path === "sys/" ? pageID === "tools" : `${path}/`.startsWith(entry.path)))
+    .sort((a, b) => b.path.length - a.path.length);
   return h("nav", { class: "sidebar", id: "sidebar", "aria-label": "Main" },
     Brand(),
     h("ul", null, Entry({ path: "", icon: "home", title: "Home" }, path === "")),

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, checked_name
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.sdk.errors import BadRequest
@@ -75,6 +76,7 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
+        answer=responses.MFA_METHOD,
         help="Read, make, change or remove a login enforcement.",
     ),
 )

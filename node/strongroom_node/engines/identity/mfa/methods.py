@@ -4,6 +4,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, checked_name
 from strongroom_node.engines.identity.mfa.settings import FIELDS, READERS
 from strongroom_node.identity.mfa.records import Method
@@ -75,6 +76,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             read=of(_read_method),
             update=of(_write_method),
             delete=of(_delete_method),
+            answer=responses.MFA_METHOD,
             help=f"Read, change or remove an MFA method of the type {kind}.",
         ),
     )
@@ -83,5 +85,5 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
 PATHS = (
     *(path for kind in READERS for path in _declare_method_paths(kind)),
     Path("mfa/method", list=list_all, help="List all MFA methods."),
-    Path("mfa/method/{method_id}", fields=_ID, read=read, help="Read an MFA method."),
+    Path("mfa/method/{method_id}", fields=_ID, read=read, answer=responses.MFA_METHOD, help="Read an MFA method."),
 )

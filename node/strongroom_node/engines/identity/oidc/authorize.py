@@ -147,6 +147,7 @@ PATHS = (
         read=authorize,
         update=authorize,
         where=Where.ACTIVE,
+        side_effects=True,
         help="Let a client know who the caller is.",
     ),
 )

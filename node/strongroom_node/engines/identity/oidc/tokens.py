@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
 from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, checked_issuer, issuer_of
@@ -148,7 +149,14 @@ async def public_keys(engine: IdentityEngine, _request: Request) -> Response | N
 
 
 PATHS = (
-    Path("oidc/token/{name}", fields={"name": Text("Name of the role.")}, read=make, help="Make an identity token."),
+    Path(
+        "oidc/token/{name}",
+        fields={"name": Text("Name of the role.", of="oidc/role")},
+        read=make,
+        answer=responses.IDENTITY_TOKEN,
+        side_effects=True,
+        help="Make an identity token.",
+    ),
     Path(
         "oidc/introspect",
         fields={

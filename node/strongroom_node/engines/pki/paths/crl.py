@@ -301,8 +301,8 @@ def _build_paths() -> Iterable[Path]:
 
 
 PATHS = (
-    Path("crl/rotate", read=rotate, help="Make the revocation lists anew."),
-    Path("crl/rotate-delta", read=rotate_delta, help="Make the lists of latest changes anew."),
+    Path("crl/rotate", read=rotate, side_effects=True, help="Make the revocation lists anew."),
+    Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Make the lists of latest changes anew."),
     Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how lists are made."),
     *_build_paths(),
 )

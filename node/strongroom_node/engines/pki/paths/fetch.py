@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.conditional import answer
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, OpenIssuer, PKIEngine
@@ -157,7 +157,15 @@ def _build_paths() -> Iterable[Path]:
         ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer, "Fetch an issuer's certificate in PEM."),
     ):
         record = None if fields is serial else _list_issuer_keys
-        yield Path(pattern, fields=fields, read=handler, unauthenticated=True, record=record, help=text)
+        yield Path(
+            pattern,
+            fields=fields,
+            read=handler,
+            unauthenticated=True,
+            record=record,
+            answer=responses.STORED,
+            help=text,
+        )
 
 
 PATHS = tuple(_build_paths())

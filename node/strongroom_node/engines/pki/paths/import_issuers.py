@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import publish_missing
 from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
 from strongroom_node.engines.pki.issuer_store import add_issuers, add_keys, crl_sign_warnings, verify_signatures
@@ -115,18 +116,26 @@ async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Re
 _BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
 
 PATHS = (
-    Path("config/ca", fields=_BUNDLE, update=bring, help="Import an authority."),
-    Path("issuers/import/bundle", fields=_BUNDLE, update=bring, help="Import certificates and keys."),
+    Path("config/ca", fields=_BUNDLE, update=bring, answer=responses.IMPORTED, help="Import an authority."),
+    Path(
+        "issuers/import/bundle",
+        fields=_BUNDLE,
+        update=bring,
+        answer=responses.IMPORTED,
+        help="Import certificates and keys.",
+    ),
     Path(
         "issuers/import/cert",
         fields={"pem_bundle": Text("Certificates in PEM.")},
         update=bring_certificates,
+        answer=responses.IMPORTED,
         help="Import certificates.",
     ),
     Path(
         "intermediate/set-signed",
         fields={"certificate": Text("Certificates in PEM: the one for this mount's key first, then its chain.")},
         update=set_signed,
+        answer=responses.IMPORTED,
         help="Import the signed certificate of an intermediate.",
     ),
 )

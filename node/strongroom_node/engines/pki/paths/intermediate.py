@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 from cryptography.x509.oid import ExtensionOID
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
 from strongroom_node.engines.pki.ca_profile import (
     add_subject_key_id,
@@ -164,11 +165,24 @@ _SELF_ISSUED: Final[dict[str, Field]] = {
 
 PATHS = (
     *(
-        Path(pattern, fields=_INTERMEDIATE, update=sign_intermediate, help="Sign the CSR of an intermediate.")
+        Path(
+            pattern,
+            fields=_INTERMEDIATE,
+            update=sign_intermediate,
+            answer=responses.SIGNED,
+            help="Sign the CSR of an intermediate.",
+        )
         for pattern in ("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
     ),
     *(
-        Path(pattern, fields=_SELF_ISSUED, update=sign_self_issued, sudo=True, help="Sign a root of others.")
+        Path(
+            pattern,
+            fields=_SELF_ISSUED,
+            update=sign_self_issued,
+            sudo=True,
+            answer=responses.SIGNED,
+            help="Sign a root of others.",
+        )
         for pattern in ("root/sign-self-issued", "issuer/{issuer_ref}/sign-self-issued")
     ),
 )

@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 from cryptography.x509.oid import ExtensionOID
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.batch import Steps
 from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, filled_role, load_csr
 from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
@@ -251,7 +252,7 @@ def _describe_dry_run(found: Allowed | tuple[Refusal, ...]) -> Response:
 _COMMON: Final[dict[str, Field]] = {
     **FIELDS,
     **FORMAT_FIELDS,
-    "role": Text("Name of the role."),
+    "role": Text("Name of the role.", of="roles"),
     "issuer_ref": Ignored("the role chooses the issuer; use the path issuer/<ref>/... for another", default="default"),
     "cert_metadata": Ignored("certificate metadata is a feature of Vault Enterprise, and is not stored"),
     "remove_roots_from_chain": Bool("Whether the chain is shown without its root."),
@@ -293,6 +294,7 @@ def _build_paths() -> Iterator[Path]:
             update=issue,
             where=Where.ANY,
             writes=_is_write,
+            answer=responses.ISSUED,
             help="Make a key and a certificate.",
         )
         yield Path(
@@ -301,6 +303,7 @@ def _build_paths() -> Iterator[Path]:
             update=sign_csr,
             where=Where.ANY,
             writes=_is_write,
+            answer=responses.SIGNED,
             help="Sign a CSR.",
         )
         for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
@@ -310,6 +313,7 @@ def _build_paths() -> Iterator[Path]:
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_is_write,
+                answer=responses.SIGNED,
                 help="Sign a CSR as it is.",
             )
 

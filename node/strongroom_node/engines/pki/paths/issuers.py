@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.chains import CHAIN_LENGTH_MAX
 from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
@@ -285,6 +285,7 @@ PATHS = (
         update=write,
         patch=write,
         delete=delete,
+        answer=responses.ISSUER,
         help="Read, change and remove an issuer.",
     ),
     Path(

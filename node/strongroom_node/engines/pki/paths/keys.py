@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 from cryptography import x509
 
-from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.crl_publisher import publish_missing
 from strongroom_node.engines.pki.engine import (
     ISSUER_DIRECTORY,
@@ -169,7 +169,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 KEY_FIELDS: Final[dict[str, Field]] = {
-    "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
+    "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa", common=True),
     "key_bits": Int("Its bits; 0 for the type's usual ones.", default=0),
     "key_name": Text("Name of the key."),
     **dict.fromkeys(
@@ -180,11 +180,12 @@ KEY_FIELDS: Final[dict[str, Field]] = {
 
 PATHS = (
     Path("keys", fields=PAGE_FIELDS, list=list_keys, help="List the keys."),
-    Path("keys/generate/{exported}", fields=KEY_FIELDS, update=generate, help="Make a key."),
+    Path("keys/generate/{exported}", fields=KEY_FIELDS, update=generate, answer=responses.NEW_KEY, help="Make a key."),
     Path(
         "keys/import",
         fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},
         update=bring,
+        answer=responses.KEY,
         help="Import a key.",
     ),
     Path(
@@ -193,6 +194,7 @@ PATHS = (
         read=read,
         update=rename,
         delete=delete,
+        answer=responses.KEY,
         help="Read, name and remove a key.",
     ),
     Path(

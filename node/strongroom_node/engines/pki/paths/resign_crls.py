@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import Lister, lister_of
 from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.paths.crl import LABEL
@@ -201,6 +202,7 @@ PATHS = (
         },
         update=resign,
         where=Where.ANY,
+        answer=responses.CRL,
         help="Combine revocation lists of several clusters.",
     ),
     Path(
@@ -216,6 +218,7 @@ PATHS = (
         },
         update=sign,
         where=Where.ANY,
+        answer=responses.CRL,
         help="Sign a revocation list with any entries.",
     ),
 )

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.crl_publisher import REVOKED, find_lister, new_key, publish_with, put_new
 from strongroom_node.engines.pki.engine import (
     CERTIFICATES,
@@ -249,17 +249,19 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("revoke", fields=_FIELDS, update=revoke, help="Revoke a certificate."),
+    Path("revoke", fields=_FIELDS, update=revoke, answer=responses.REVOCATION, help="Revoke a certificate."),
     Path(
         "revoke-with-key",
         fields={**_FIELDS, "private_key": Text("The certificate's private key in PEM.", secret=True)},
         update=revoke_with_key,
+        answer=responses.REVOCATION,
         help="Revoke a certificate with its private key.",
     ),
     Path(
         "issuer/{issuer_ref}/revoke",
         fields={"issuer_ref": Text("`default`, or the issuer's id or name.")},
         update=revoke_issuer,
+        answer=responses.ISSUER,
         help="Revoke an issuer.",
     ),
 )

@@ -142,11 +142,11 @@ _FIELDS: Final[dict[str, Field]] = {
     "backend": Ignored("the mount is the one in the path"),
     "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
     # --- names
-    "allowed_domains": StringList("Domains that certificates may be for."),
+    "allowed_domains": StringList("Domains that certificates may be for.", common=True),
     "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
     "allow_globs_in_identity_templates": Bool("Whether a value that is filled in may have a *."),
-    "allow_bare_domains": Bool("Whether a name may be one of the domains itself."),
-    "allow_subdomains": Bool("Whether a name may be below one of the domains."),
+    "allow_bare_domains": Bool("Whether a name may be one of the domains itself.", common=True),
+    "allow_subdomains": Bool("Whether a name may be below one of the domains.", common=True),
     "allow_glob_domains": Bool("Whether a * in a domain stands for any characters."),
     "allow_wildcard_certificates": Bool("Whether a name may have a wildcard.", default=True),
     "allow_any_name": Bool("Whether every name is allowed."),
@@ -171,7 +171,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "use_csr_sans": Bool("Whether the alternative names are those of the CSR.", default=True),
     # --- validity
     "ttl": Duration("How long certificates last if a request does not say."),
-    "max_ttl": Duration("How long certificates may last."),
+    "max_ttl": Duration("How long certificates may last.", common=True),
     "not_before_duration": Duration("How long before now they begin, for clocks that are late.", default=30),
     "not_before": Text("When every certificate begins."),
     "not_before_bound": Text("Whether a request may say that: permit, duration or forbid.", default="permit"),
@@ -181,7 +181,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "not_after": Text("When every certificate ends."),
     "not_after_bound": Text("Whether a request may say that: permit, ttl-limited, forbid or a time.", default="permit"),
     # --- keys and usages
-    "key_type": Text("Type of keys: rsa, ec, ed25519, or any for those of CSRs.", default="rsa"),
+    "key_type": Text("Type of keys: rsa, ec, ed25519, or any for those of CSRs.", default="rsa", common=True),
     "key_bits": Int("Bits of keys that are made, the fewest of those of CSRs; 0 for the usual ones."),
     "signature_bits": Int("Bits of the hash with which an RSA issuer signs; 0 for the usual ones."),
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),

@@ -5,6 +5,7 @@ from typing import Any, Final
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
 from strongroom_node.engines.pki.ca_profile import (
     build_ca_contents,
@@ -196,13 +197,14 @@ _NEW_KEY: Final[dict[str, Field]] = {
     **CA_FIELDS,
     **FORMAT_FIELDS,
     "exported": Text(
-        "`internal`, `exported` to be shown the private key once, or `existing` for the key of `key_ref`."
+        "`internal`, `exported` to be shown the private key once, or `existing` for the key of `key_ref`.",
+        choices=("internal", "exported", "existing"),
     ),
     "key_ref": Text("The key that is used: `default`, its id or its name.", default="default"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
-_ROOT: Final[dict[str, Field]] = {**_NEW_KEY, "issuer_name": Text("Name of the issuer.")}
+_ROOT: Final[dict[str, Field]] = {**_NEW_KEY, "issuer_name": Text("Name of the issuer.", common=True)}
 _CSR: Final[dict[str, Field]] = {
     **_NEW_KEY,
     "add_basic_constraints": Bool("Whether the CSR says that it is for an authority, as some servers want it."),
@@ -210,11 +212,11 @@ _CSR: Final[dict[str, Field]] = {
 
 PATHS = (
     *(
-        Path(pattern, fields=_ROOT, update=generate_root, help="Make a root.")
+        Path(pattern, fields=_ROOT, update=generate_root, answer=responses.ROOT, help="Make a root.")
         for pattern in ("root/generate/{exported}", "root/rotate/{exported}", "issuers/generate/root/{exported}")
     ),
     *(
-        Path(pattern, fields=_CSR, update=generate_csr, help="Make a CSR for an intermediate.")
+        Path(pattern, fields=_CSR, update=generate_csr, answer=responses.CSR, help="Make a CSR for an intermediate.")
         for pattern in (
             "intermediate/generate/{exported}",
             "issuers/generate/intermediate/{exported}",
@@ -224,6 +226,7 @@ PATHS = (
         _CROSS_SIGN,
         fields={**_CSR, "exported": Ignored("this path always uses the existing key of key_ref", default="existing")},
         update=generate_csr,
+        answer=responses.CSR,
         help="Generate a CSR for an existing key, for another CA to cross-sign.",
     ),
 )

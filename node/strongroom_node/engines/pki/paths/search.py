@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from strongroom_node.engines.pki import records
+from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.inventory import ENDS, NAMES, name_folder, names_of
@@ -198,6 +198,7 @@ PATHS = (
             "limit": Int("At most this many.", default=100, query=True),
         },
         read=search,
+        answer=responses.INVENTORY,
         help="Search the certificates that have not ended.",
     ),
 )

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, remove_ended
 from strongroom_node.engines.pki.chains import Verified
 from strongroom_node.engines.pki.crl_publisher import REVOKED
@@ -381,8 +382,8 @@ _AUTOMATIC: Final[dict[str, Field]] = {
 
 PATHS = (
     Path("tidy", fields=_OPTIONS, update=start, help="Remove what has ended."),
-    Path("tidy-status", read=read_status, help="Read how far tidying is."),
-    Path("tidy-cancel", update=cancel, help="End tidying."),
+    Path("tidy-status", read=read_status, answer=responses.TIDY_STATUS, help="Read how far tidying is."),
+    Path("tidy-cancel", update=cancel, answer=responses.TIDY_STATUS, help="End tidying."),
     Path(
         "config/auto-tidy",
         fields=_AUTOMATIC,

@@ -1,0 +1,65 @@
+"""The fields of this engine's responses, for OpenAPI, `path-help` and the web UI."""
+
+from typing import Final
+
+from strongroom_node.sdk.fields import Field, Map, StringList, Text, UnixTime
+
+Fields = dict[str, Field]
+
+_CERTIFICATE: Final[Fields] = {
+    "certificate": Text("The certificate."),
+    "ca_chain": StringList("The CA certificates, from the issuer to the root."),
+}
+_PRIVATE_KEY: Final[Fields] = {
+    "private_key": Text("The private key, if it is exported. It cannot be read again.", secret=True),
+    "private_key_type": Text("Type of the private key."),
+}
+_KEY_NAMES: Final[Fields] = {"key_id": Text("ID of the key."), "key_name": Text("Name of the key.")}
+_ISSUER_NAMES: Final[Fields] = {"issuer_id": Text("ID of the issuer."), "issuer_name": Text("Name of the issuer.")}
+
+SIGNED: Final[Fields] = {
+    **_CERTIFICATE,
+    "issuing_ca": Text("The issuer's certificate."),
+    "serial_number": Text("Serial number of the certificate."),
+    "not_before": UnixTime("Start of the certificate's validity."),
+    "expiration": UnixTime("End of the certificate's validity."),
+    "authority_key_id": Text("Key identifier of the issuer."),
+}
+ISSUED: Final[Fields] = {"certificate": SIGNED["certificate"], **_PRIVATE_KEY, **SIGNED}
+ROOT: Final[Fields] = {**ISSUED, **_ISSUER_NAMES, **_KEY_NAMES}
+CSR: Final[Fields] = {"csr": Text("The certificate signing request."), **_PRIVATE_KEY, **_KEY_NAMES}
+REVOCATION: Final[Fields] = {
+    "revocation_time": UnixTime("When the certificate was revoked; 0 if it was not."),
+    "state": Text("`revoked` once the revocation is stored."),
+}
+STORED: Final[Fields] = {
+    "certificate": SIGNED["certificate"],
+    "revocation_time": REVOCATION["revocation_time"],
+    "issuer_id": _ISSUER_NAMES["issuer_id"],
+}
+ISSUER: Final[Fields] = {**_ISSUER_NAMES, **_CERTIFICATE, "key_id": _KEY_NAMES["key_id"]}
+KEY: Final[Fields] = {
+    **_KEY_NAMES,
+    "key_type": Text("Type of the key."),
+    "subject_key_id": Text("Key identifier, as in certificates."),
+}
+NEW_KEY: Final[Fields] = {**KEY, **_PRIVATE_KEY}
+IMPORTED: Final[Fields] = {
+    "imported_issuers": StringList("IDs of the new issuers."),
+    "imported_keys": StringList("IDs of the new keys."),
+    "existing_issuers": StringList("IDs of the issuers that were already present."),
+    "existing_keys": StringList("IDs of the keys that were already present."),
+    "mapping": Map("The key ID of each issuer."),
+}
+CRL: Final[Fields] = {"crl": Text("The signed CRL.")}
+TIDY_STATUS: Final[Fields] = {
+    "state": Text("State of the last tidy operation."),
+    "message": Text("What the operation is doing."),
+    "error": Text("Why the operation failed."),
+    "pause_duration": Text("Pause between certificates."),
+    "internal_backend_uuid": Text("UUID of the mount."),
+}
+INVENTORY: Final[Fields] = {
+    "keys": StringList("Serial numbers of the matching certificates."),
+    "key_info": Map("The details of each certificate."),
+}
