@@ -3,7 +3,6 @@
 import hashlib
 from typing import Final
 
-from strongroom_node.engines.transit import responses
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
@@ -127,7 +126,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             fields=_HASH_FIELDS,
             update=digest,
             where=Where.ANY,
-            answer=responses.HASH,
+            answer={"sum": Text("The hash of the input.")},
             help="Hash data.",
         ),
         Path(
@@ -135,7 +134,7 @@ def tool_paths(prefix: str) -> tuple[Path, ...]:
             fields={**_HASH_FIELDS, "urlalgorithm": Text("Hash algorithm.")},
             update=digest,
             where=Where.ANY,
-            answer=responses.HASH,
+            answer={"sum": Text("The hash of the input.")},
             help="Hash data.",
         ),
     )

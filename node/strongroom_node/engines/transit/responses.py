@@ -40,7 +40,6 @@ SIGNATURE: Final[Fields] = {
 }
 VERIFICATION: Final[Fields] = {"valid": Bool("Whether the signature or HMAC is valid.")}
 HMAC: Final[Fields] = {"hmac": Text("The HMAC, prefixed with the key version.")}
-HASH: Final[Fields] = {"sum": Text("The hash of the input.")}
 EXPORT: Final[Fields] = {"keys": Map("The key material of each version.", secret=True)}
 BACKUP: Final[Fields] = {"backup": Text("All versions and settings of the key, for `restore`.", secret=True)}
 WRAPPING_KEY: Final[Fields] = {"public_key": Text("The RSA key that wraps keys for import, in PEM.")}
