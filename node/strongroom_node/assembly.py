@@ -4,10 +4,10 @@ import time
 from collections.abc import Callable
 
 from strongroom_cluster.port import NodeStore
-from strongroom_node.core.cluster.interface import Alone, ClusterSide
+from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.core import Core
-from strongroom_node.core.host import Host
+from strongroom_node.core.host import HostServices
 from strongroom_node.system.paths import declare_system_type
 from strongroom_storage.seal.protocol import Seal
 
@@ -18,10 +18,10 @@ def create_core(
     config: CoreConfig,
     now: Callable[[], float] = time.time,
     old_seal: Seal | None = None,
-    host: Host | None = None,
-    make_side: Callable[[Core], ClusterSide] = Alone,
+    host: HostServices | None = None,
+    make_side: Callable[[Core], ClusterBackend] = StandaloneBackend,
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side)
-    core.parts.plugins.provide(declare_system_type(core.parts, core))
+    core.parts.plugins.register(declare_system_type(core.parts, core))
     return core

@@ -10,7 +10,7 @@ from support.node import running_node
 
 from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor
-from strongroom_node.audit.table import Device
+from strongroom_node.audit.table import AuditDevice
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.roster import NodeRecord
@@ -26,7 +26,7 @@ OF_A_CLUSTER = {
     "core/raft/autopilot": (AutopilotConfig, {"min_quorum": 3}),
     "core/raft/snapshot-auto/daily": (SnapshotSchedule, {"interval": 86400, "storage_type": "local"}),
     "core/raft/snapshot-status/daily": (ScheduleStatus, {"errors": 1, "error": "full"}),
-    "core/audit/devices": (dict[str, Device], None),
+    "core/audit/devices": (dict[str, AuditDevice], None),
     "core/audit/chains/c/2023-11-14": (Anchor, {"node": "n1", "device": "file/", "number": 7, "hash": "h"}),
 }
 

@@ -68,7 +68,7 @@ class Loot:
 
     def token(self, *policies: str) -> str:
         """A batch token of nobody."""
-        return batch.seal(
+        return batch.encrypt_token(
             self.batch_key,
             TokenEntry(key="", policies=policies, path="auth/token/create", creation_time=time.time(), creation_ttl=3600, type="batch"),
         )  # fmt: skip

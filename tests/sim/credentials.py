@@ -21,9 +21,9 @@ from support.token_harness import DAY, LIMITS, Clock, TokenHarness
 
 from strongroom_node.expiration import lease as lease_module
 from strongroom_node.expiration import pacing
-from strongroom_node.expiration.index import records
-from strongroom_node.expiration.lease import Making, decode_lease
-from strongroom_node.expiration.tasks import decode_task, task_key
+from strongroom_node.expiration.index import build_records
+from strongroom_node.expiration.lease import PendingCreation, decode_lease
+from strongroom_node.expiration.tasks import build_task_key, decode_task
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task
@@ -32,7 +32,7 @@ from strongroom_storage.view import StorageView
 
 SESSION_SECONDS = 5.0
 STATEMENT_SECONDS = 5.0
-MAKING = Making(wait_seconds=SESSION_SECONDS + STATEMENT_SECONDS)
+MAKING = PendingCreation(wait_seconds=SESSION_SECONDS + STATEMENT_SECONDS)
 SYSTEMS = ("pg", "my", "aws")
 
 
@@ -229,9 +229,9 @@ class Node(TokenHarness):
         await self.leases.revoke(lease_id)
 
     async def duties(self):
-        self.worker.take_over()
+        self.worker.on_became_active()
         while self.world.active is self:
-            next_at = await self.worker.scan() or 0.0
+            next_at = await self.worker.scan_due() or 0.0
             await self.world.later(min(self.world.rest, max(0.5, next_at - self.clock())), lambda: None)
 
 
@@ -294,7 +294,9 @@ class World:
         _, self.owner = await harness.token(ttl=30 * DAY)
         with harness.barrier.view("lease/").transaction() as tx:
             for name in SYSTEMS:
-                harness.tasks.put(tx, task_key("fake_1234", name, "static"), Task(at=self.clock() + 60, system=name))
+                harness.tasks.put(
+                    tx, build_task_key("fake_1234", name, "static"), Task(at=self.clock() + 60, system=name)
+                )
         await tx.commit()
         self.active = None
         self.replace()
@@ -404,7 +406,7 @@ class World:
             assert lease.making is None, f"{lease.id} is neither made nor removed"
             assert lease.due > self.clock() - 60, f"{lease.id} ended long ago"
             assert self.has_refused or not (lease.attempts or lease.is_irrevocable), f"{lease.id} was given up"
-        stored = {key for lease in leases.values() for key in records(lease)}
+        stored = {key for lease in leases.values() for key in build_records(lease)}
         known = {key for key in view.walk() if key.split("/")[0] in {"held", "irrevocable", "token"} or key in stored}
         assert known == stored
 
@@ -414,7 +416,7 @@ def play(chance, steps=60):
     world = World(chance)
     with (
         patch.object(lease_module, "random_base62", lambda length: f"{next(world.numbers):0{length}}"),
-        patch.object(pacing, "TURN_SECONDS", 0.0),  # of real time, which nobody waits for here
+        patch.object(pacing, "SLICE_INTERVAL_SECONDS", 0.0),  # of real time, which nobody waits for here
     ):
         asyncio.run(world.play(steps))
     return world

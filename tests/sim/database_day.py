@@ -61,7 +61,7 @@ class World:
         await asyncio.gather(*self._going)
         for seconds in (120, 600, 660):
             self.node.time += seconds
-            await self.node.core.parts.expiration.sweep()
+            await self.node.core.parts.expiration.revoke_all_due()
 
     async def disturb(self, what: str) -> None:
         self.done[what] += 1
@@ -104,7 +104,7 @@ class World:
         elif what == "rotate":
             await outside.rotate(self.node, self.picks)
         elif what == "expire":
-            await self.node.core.parts.expiration.scan()
+            await self.node.core.parts.expiration.scan_due()
 
     async def check(self) -> None:
         """Compare the accounts with the leases."""

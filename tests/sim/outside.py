@@ -149,7 +149,7 @@ class AWS:
 
     async def accounts(self, node: Node) -> set[str]:
         index = LeaseIndex(node.core.parts.barrier)
-        leases = {index.lease(lease_id).internal["username"]: lease_id for lease_id in await leases_of(node, self)}
+        leases = {index.get_lease(lease_id).internal["username"]: lease_id for lease_id in await leases_of(node, self)}
         listed = self._moto.call("iam", "ListUsers", MaxItems="1000").iterfind(".//{*}UserName")
         return {leases.get(user.text, user.text) for user in listed} - {"maker", "fixed"}
 

@@ -23,5 +23,5 @@ def list_paths(node) -> Iterator[tuple[str, Path]]:
     """Yield each declared path with a URL that matches it."""
     parts = node.core.parts
     for prefix, mount in sorted(parts.mounts.all().items()):
-        for path in parts.router.of(mount).table.paths:
+        for path in parts.router.get_route(mount).table.paths:
             yield prefix + re.sub(r"\{\w+[+*]?\}", PLACEHOLDER, path.pattern), path

@@ -1,8 +1,8 @@
 """A keeper over an in-memory store, and a core that only counts what it is asked."""
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.ceremonies import Keeper, NodeFacts
-from strongroom_node.core.ceremonies.endpoints import answer
+from strongroom_node.core.ceremonies import NodeInfo, SealManager
+from strongroom_node.core.ceremonies.endpoints import handle_ceremony_request
 from strongroom_node.seals.registry import create_seal
 
 TOKEN = "hvs.abcdefghijklmnopqrstuvwx"
@@ -28,14 +28,14 @@ class CeremonyHarness:
         self.time = 0.0
         self.peers = {}
         self.seal = seal or create_seal(kind, settings)
-        self.keeper = Keeper(
+        self.keeper = SealManager(
             self.store.barrier,
             self.seal,
             make_root_token=self._make_root_token,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
             discard_root_token=self._discard,
-            facts=lambda: NodeFacts("1.15.2", "2023-11-06T11:33:28Z", "inmem", "vault-cluster-1", "id-1"),
+            facts=lambda: NodeInfo("1.15.2", "2023-11-06T11:33:28Z", "inmem", "vault-cluster-1", "id-1"),
             old_seal=old,
             peers=lambda: self.peers,
             clock=lambda: self.time,
@@ -61,7 +61,7 @@ class CeremonyHarness:
         self.discarded.append(token)
 
     async def ask(self, method, path, body=None):
-        return await answer(self.keeper, method, "sys/" + path, body)
+        return await handle_ceremony_request(self.keeper, method, "sys/" + path, body)
 
     async def init(self, shares=5, threshold=3, **more):
         return await self.ask("PUT", "init", {"secret_shares": shares, "secret_threshold": threshold, **more})

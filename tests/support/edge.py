@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
 
-from strongroom_node.core.cluster.interface import Alone
+from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.core.core import Core
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.listener import Listener
@@ -35,7 +35,7 @@ class FakeCore:
     """Answers every request with what it was asked, or as `answer` says; remembers them all."""
 
     leader = Core.leader
-    cluster = Alone(None)
+    cluster = StandaloneBackend(None)
     active_since = 0.0
     auditing = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
 
@@ -60,7 +60,7 @@ class FakeCore:
     def health(self):
         return self.state
 
-    def in_flight(self):
+    def list_in_flight(self):
         return {}
 
     def render(self, wanted, accept):

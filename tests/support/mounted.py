@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from strongroom_cluster.store import LocalStore, open_store
-from strongroom_node.core.connections import Connections, OutsideSystem
+from strongroom_node.core.connections import ExternalSystem, ExternalSystems
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.engine import EngineType, MountContext
 from strongroom_node.sdk.errors import NotFound, UnsupportedOperation, UnsupportedPath
@@ -76,7 +76,7 @@ class System:
         self.blocking_calls = 0
         self.retried: list[str] = []
         self._mount = mount
-        self._connections = Connections(Metrics(), clock)
+        self._connections = ExternalSystems(Metrics(), clock)
         self.tasks: dict[tuple[str, str], Task] = {}
 
     def default_lease_ttl(self) -> float:
@@ -111,8 +111,8 @@ class System:
     def has_lease(self, lease_id: str) -> bool:
         return False
 
-    def connection(self, system: str = "") -> OutsideSystem:
-        return self._connections.of(self._mount, system)
+    def connection(self, system: str = "") -> ExternalSystem:
+        return self._connections.get_system(self._mount, system)
 
     async def require_active(self) -> None:
         pass

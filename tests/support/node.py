@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.development import make_development
+from strongroom_node.core.development import set_up_development
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.seals.registry import create_seal
@@ -66,7 +66,7 @@ class Node:
 async def running_node(**config):
     node = Node(**config)
     await node.core.start()
-    node.share = await make_development(node.core.keeper, node.core.parts)
+    node.share = await set_up_development(node.core.keeper, node.core.parts)
     try:
         yield node
     finally:

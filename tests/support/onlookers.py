@@ -5,12 +5,12 @@ from unittest import mock
 
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
-from strongroom_node.core.parts import make_parts
+from strongroom_node.core.parts import build_components
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
-from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.workers import pipeline
 from strongroom_storage.backends.inmem import InmemBackend
@@ -72,8 +72,8 @@ class Onlooker:
     async def start(self) -> "Onlooker":
         await self.log.read_index()
         self.barrier.unseal(self._core.parts.barrier.keys.root_key())
-        with mock.patch.object(pipeline, "make_parts", partial(make_parts, now=self._core.now)):
-            made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), Buckets())
+        with mock.patch.object(pipeline, "build_components", partial(build_components, now=self._core.now)):
+            made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets())
         self.traffic = made.traffic
         return self
 

@@ -10,7 +10,7 @@ from support.server import free_port
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.cluster.raft import RaftSide
+from strongroom_node.core.cluster.raft import RaftBackend
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
@@ -31,7 +31,7 @@ class RaftNode:
             seal or create_seal("shamir"),
             CoreConfig(storage_type="raft", **config),
             now,
-            make_side=partial(RaftSide, store),
+            make_side=partial(RaftBackend, store),
         )
         self.store = store
         self.token = self.share = ""
@@ -42,10 +42,10 @@ class RaftNode:
 
     async def init(self) -> None:
         if self.core.keeper.has_recovery_keys:
-            made = await self.core.keeper.init(InitBody(recovery_shares=1, recovery_threshold=1))
+            made = await self.core.keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
             self.token = made["root_token"]
             return
-        made = await self.core.keeper.init(InitBody(secret_shares=1, secret_threshold=1))
+        made = await self.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
         self.token, self.share = made["root_token"], made["keys_base64"][0]
         await self.unseal()
 

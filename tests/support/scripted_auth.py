@@ -29,7 +29,7 @@ class Scripted:
 async def mount_scripted(node, path="scripted"):
     """The method, mounted at `auth/<path>/`, and its accessor."""
     scripted = Scripted()
-    node.core.parts.plugins.provide(scripted.type)
+    node.core.parts.plugins.register(scripted.type)
     await node.ask("update", f"sys/auth/{path}", type="scripted")
     return scripted, node.core.parts.mounts.get(f"auth/{path}/").accessor
 

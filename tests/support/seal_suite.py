@@ -12,7 +12,7 @@ A kind of seal runs it by naming a subclass `Test...` and giving its fixtures:
 import pytest
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, Custody
+from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, RootKeyStore
 from strongroom_storage.seal.errors import SealError, SealUnavailable, UnwrapFailed
 
 KEY = bytes(range(100, 132))
@@ -51,12 +51,12 @@ class SealSuite:
     async def test_a_recovery_key_is_not_taken_for_a_root_key(self, seal):
         store = open_store(None)
         await store.start()
-        custody = Custody(store.barrier, seal)
+        custody = RootKeyStore(store.barrier, seal)
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"recovery\x00" + KEY)})
         with pytest.raises(UnwrapFailed, match="for another use"):
-            await custody.open_root()
+            await custody.unwrap_root_key()
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"root\x00" + KEY)})
-        assert await custody.open_root() == KEY
+        assert await custody.unwrap_root_key() == KEY
         await store.close()
 
     async def test_one_that_is_away_says_so(self, seal, away):

@@ -4,21 +4,21 @@ import asyncio
 
 from strongroom_cluster.store import open_store
 from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.intents import Intents
-from strongroom_node.expiration.lease import Making
+from strongroom_node.expiration.intents import IntentStore
+from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.expiration.tasks import TaskRunner, Tasks
+from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 
 ROOT_KEY = bytes(range(32))
 DAY = 86400.0
-LIMITS = Limits(32 * DAY, 32 * DAY)
+LIMITS = TTLLimits(32 * DAY, 32 * DAY)
 MOUNT = Mount(uuid="u1", path="db/", type="fake", accessor="fake_1234")
 
 
@@ -63,7 +63,7 @@ class Engines:
     async def revoke_together(self, leases):
         return await self.harness.revoke_together(leases)
 
-    def drop(self, tx, leases):
+    def delete_records(self, tx, leases):
         pass
 
 
@@ -86,7 +86,7 @@ class TokenHarness:
         await store.barrier.keyring.initialize(ROOT_KEY)
         store.barrier.unseal(ROOT_KEY)
         harness = cls(store, clock)
-        await harness.tokens.prepare()
+        await harness.tokens.ensure_keys()
         return harness
 
     def attach(self):
@@ -94,7 +94,7 @@ class TokenHarness:
         self.index = LeaseIndex(self.barrier)
         self.tokens = TokenStore(self.barrier, self.index, self.clock)
         self.leases = LeaseStore(self.barrier, self.index, self.tokens, self.clock, Engines(self), self.pause)
-        self.tasks = Tasks(self.index)
+        self.tasks = TaskStore(self.index)
         runner = TaskRunner(self.tasks, self._run_task, self.clock)
         self.worker = ExpirationWorker(self.leases, self.tokens, self.index, runner, self.clock)
 
@@ -133,11 +133,13 @@ class TokenHarness:
         )
         return await self.tokens.create(draft)
 
-    def intend(self, entry, path="db/creds/app", limits=LIMITS, mount=MOUNT, making=Making(), system="", **more):
+    def intend(
+        self, entry, path="db/creds/app", limits=LIMITS, mount=MOUNT, making=PendingCreation(), system="", **more
+    ):
         """The lease of a secret that is not made yet."""
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
-        intents = Intents(self.barrier, self.index, self.tokens, self.clock, self.require_active)
+        intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active)
         return intents.intend(request, secret, limits, self.require_live, making, system)
 
     async def lease(self, entry, **more):

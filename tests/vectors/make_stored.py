@@ -241,12 +241,12 @@ def of_a_cluster():
 
     from strongroom_cluster.autopilot import AutopilotConfig
     from strongroom_node.audit.anchors import Anchor
-    from strongroom_node.audit.table import Device
+    from strongroom_node.audit.table import AuditDevice
     from strongroom_node.ha.cluster_ca import StoredCA
     from strongroom_node.ha.roster import NodeRecord
     from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule
 
-    device = Device(uuid="u", path="file/", type="file", options={"file_path": "/var/log/a"}, salt=b"s")
+    device = AuditDevice(uuid="u", path="file/", type="file", options={"file_path": "/var/log/a"}, salt=b"s")
     records = {
         "core/raft/nodes/n1": NodeRecord(api_address="https://n1:8200", cluster_address="n1:8201", version="1"),
         "core/raft/authorities": [StoredCA(certificate=b"c", key=b"k", made=NOW)],

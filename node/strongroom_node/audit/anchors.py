@@ -26,7 +26,7 @@ _CHAIN: Final = re.compile(r"[0-9a-f]{16}")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
 
 
-class Told(NamedTuple):
+class ReportedLink(NamedTuple):
     """The latest link of a chain, as reported by its node. `device` is the device's path."""
 
     chain: str
@@ -45,34 +45,34 @@ class Anchor(msgspec.Struct, frozen=True):
     time: float
 
 
-class Anchors:
+class AnchorStore:
     """The stored links: one record for each chain and day."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
         self._view = barrier.view("core/audit/chains/")
         self._now = now
 
-    def chains(self) -> dict[str, Anchor]:
+    def list_chains(self) -> dict[str, Anchor]:
         """Return the latest anchor of every chain."""
-        found = ((name, self.of(name)) for name in (folder.rstrip("/") for folder in self._view.list_page()))
+        found = ((name, self.list_anchors(name)) for name in (folder.rstrip("/") for folder in self._view.list_page()))
         return {name: anchors[-1] for name, anchors in found if anchors}
 
-    def of(self, chain: str) -> list[Anchor]:
+    def list_anchors(self, chain: str) -> list[Anchor]:
         """Return the anchors of a chain, oldest first."""
         if not _CHAIN.fullmatch(chain):
             return []
         found = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
         return [anchor for anchor in found if anchor is not None]
 
-    async def heard(self, node: str, payload: bytes) -> None:
+    async def handle_peer_links(self, node: str, payload: bytes) -> None:
         """Decode and store the links that another node sent. Raises BadRequest or StorageError."""
         try:
-            told = msgspec.msgpack.decode(payload, type=list[Told])
+            told = msgspec.msgpack.decode(payload, type=list[ReportedLink])
         except msgspec.DecodeError as error:
             raise BadRequest("links of audit chains cannot be read") from error
-        await self.note(node, told)
+        await self.store_links(node, told)
 
-    async def note(self, node: str, told: Sequence[Told]) -> None:
+    async def store_links(self, node: str, told: Sequence[ReportedLink]) -> None:
         """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
         if len(told) > 2 * DEVICES_MAX or not all(map(_is_well_formed, told)):
             raise BadRequest("links of audit chains have a wrong shape")
@@ -81,7 +81,7 @@ class Anchors:
                 self._put_anchor(tx, node, each)
         await tx.commit()
 
-    def _put_anchor(self, tx: Transaction, node: str, told: Told) -> None:
+    def _put_anchor(self, tx: Transaction, node: str, told: ReportedLink) -> None:
         days = tx.list_page(told.chain)
         newest = tx.get_checked(f"{told.chain}/{days[-1]}", _decode_anchor) if days else None
         if newest is not None and told.number <= newest.number:
@@ -97,7 +97,7 @@ class Anchors:
             tx.delete(f"{told.chain}/{day}")
 
 
-def _is_well_formed(told: Told) -> bool:
+def _is_well_formed(told: ReportedLink) -> bool:
     return bool(_CHAIN.fullmatch(told.chain) and _HASH.fullmatch(told.hash)) and 0 < told.number < 1 << 63
 
 

@@ -12,11 +12,11 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from strongroom_node.audit.entry import EntryMaker, SharedPart
+from strongroom_node.audit.entry import EntryBuilder, SharedPart
 from strongroom_node.audit.hashing import Hasher
-from strongroom_node.audit.options import style_of
-from strongroom_node.audit.table import Device, DeviceTable
-from strongroom_node.audit.writer import RecordKeeper, RecordLost
+from strongroom_node.audit.options import parse_entry_format
+from strongroom_node.audit.table import AuditDevice, DeviceTable
+from strongroom_node.audit.writer import RecordLost, RecordWriter
 from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -26,15 +26,15 @@ from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
-NOTHING_DONE: Final = "the audit record of this request could not be kept; nothing was done"
-WITHHELD: Final = (
+REQUEST_NOT_AUDITED: Final = "the audit record of this request could not be kept; nothing was done"
+RESPONSE_WITHHELD: Final = (
     "the audit record of the answer could not be kept, so it is withheld; what was asked may have been done"
 )
 
 _DEVICES: Final = "sys/audit"
 
 
-class NotRecorded(Internal):
+class AuditFailed(Internal):
     """The request failed because its request or response entry could not be stored."""
 
 
@@ -44,7 +44,7 @@ class _Trace(msgspec.Struct):
     It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
 
-    makers: dict[str, EntryMaker]
+    makers: dict[str, EntryBuilder]
     time: str
     error: str = ""
     answer: tuple[str, str, Response | None] | None = None
@@ -64,7 +64,7 @@ class AuditBroker:
     def __init__(
         self,
         table: DeviceTable,
-        keeper: RecordKeeper,
+        keeper: RecordWriter,
         headers: Callable[[], dict[str, Any]],
         now: Callable[[], float] = time.time,
     ) -> None:
@@ -73,8 +73,8 @@ class AuditBroker:
         self.requests_lost = self.responses_lost = 0
         """Numbers of requests and responses that failed because their record could not be stored."""
         self._table, self._headers, self._now = table, headers, now
-        self._devices: Mapping[str, Device] = {}
-        self._makers: dict[str, EntryMaker] = {}
+        self._devices: Mapping[str, AuditDevice] = {}
+        self._makers: dict[str, EntryBuilder] = {}
         self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
         self._ticket: WriteFuture | None = None
@@ -83,20 +83,20 @@ class AuditBroker:
     @property
     def is_enabled(self) -> bool:
         """Return whether any audit device is enabled."""
-        return bool(self._load_makers())
+        return bool(self._load_builders())
 
-    def concerns(self, request: Request) -> bool:
+    def must_audit_response(self, request: Request) -> bool:
         """Return whether the response to a request must be audited."""
         return request.audited is not None or self.is_enabled
 
-    def forget(self) -> None:
+    def clear_salts(self) -> None:
         """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""
         self._devices, self._makers, self._epoch = {}, {}, None
 
-    async def request(self, request: Request, *, acts: bool = True) -> None:
+    async def audit_request(self, request: Request, *, acts: bool = True) -> None:
         """Audit a request before it is handled. If the request `acts`, wait until the entry is durable.
 
-        Call this right after `is_enabled` returned true. Raises NotRecorded if the entry cannot be stored.
+        Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
         trace = request.audited = _Trace(self._makers, self._get_timestamp())
         ticket = trace.ticket = self._queue_entries(trace, request)
@@ -105,26 +105,26 @@ class AuditBroker:
                 await _wait_until_durable(trace, ticket)
             except RecordLost as lost:
                 self.requests_lost += 1
-                raise NotRecorded(NOTHING_DONE) from lost
+                raise AuditFailed(REQUEST_NOT_AUDITED) from lost
 
-    async def response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
+    async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
         """Audit a response or error, and wait until the entry is durable.
 
-        Raises NotRecorded if this entry or the request entry cannot be stored.
+        Raises AuditFailed if this entry or the request entry cannot be stored.
         """
         trace: _Trace | None = request.audited
-        if error is not None and (isinstance(error, NotRecorded) or (trace is None and _is_exempt_from_audit(error))):
+        if error is not None and (isinstance(error, AuditFailed) or (trace is None and _is_exempt_from_audit(error))):
             return
         now, text = self._get_timestamp(), "" if error is None else _format_error(error)
         if trace is None:  # the request was rejected before it was audited
-            trace = _Trace(self._load_makers(), now, text)
+            trace = _Trace(self._load_builders(), now, text)
         trace.answer = now, text, response
         ticket = self._queue_entries(trace, request)
         try:
             await _wait_until_durable(trace, ticket)
         except RecordLost as lost:
             self.responses_lost += 1
-            raise NotRecorded(WITHHELD) from lost
+            raise AuditFailed(RESPONSE_WITHHELD) from lost
 
     # --- batching: building the entries of one event loop iteration together halves their cost
 
@@ -169,22 +169,22 @@ class AuditBroker:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
         answer = trace.answer
         if answer is not None and _is_device_request(request):
-            trace.makers = {**trace.makers, **self._load_makers()}
+            trace.makers = {**trace.makers, **self._load_builders()}
         for device, maker in trace.makers.items():
             shared = trace.shared.get(device)
             if shared is None:
-                shared = trace.shared[device] = maker.shared_part(request, self._headers())
-                records.append((device, maker.request(shared, trace.time, trace.error)))
+                shared = trace.shared[device] = maker.build_shared_part(request, self._headers())
+                records.append((device, maker.build_request_entry(shared, trace.time, trace.error)))
             if answer is not None:
                 time, error, response = answer
-                records.append((device, maker.response(shared, request, response, time, error)))
+                records.append((device, maker.build_response_entry(shared, request, response, time, error)))
 
-    def hash(self, path: str, text: str) -> str | None:
+    def hash_for_device(self, path: str, text: str) -> str | None:
         """Return the HMAC of a string as the device at `path` records it, or None if there is no such device."""
         device = self._table.all().get(path)
-        return None if device is None else self._load_makers()[device.uuid].hasher.text(text)
+        return None if device is None else self._load_builders()[device.uuid].hasher.hash_text(text)
 
-    def _load_makers(self) -> dict[str, EntryMaker]:
+    def _load_builders(self) -> dict[str, EntryBuilder]:
         """Return the entry makers by device ID. There are none while the barrier is sealed."""
         barrier = self._table.barrier
         epoch = barrier.backend.epoch
@@ -196,14 +196,14 @@ class AuditBroker:
             return {}
         if devices is not self._devices:
             known = self._makers
-            self._makers = {each.uuid: known.get(each.uuid) or _create_maker(each) for each in devices.values()}
+            self._makers = {each.uuid: known.get(each.uuid) or _create_builder(each) for each in devices.values()}
             self._devices = devices
         self._epoch = epoch
         return self._makers
 
 
-def _create_maker(device: Device) -> EntryMaker:
-    return EntryMaker(Hasher(device.salt), style_of(device.options))
+def _create_builder(device: AuditDevice) -> EntryBuilder:
+    return EntryBuilder(Hasher(device.salt), parse_entry_format(device.options))
 
 
 def _is_device_request(request: Request) -> bool:

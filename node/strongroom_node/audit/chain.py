@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-START: Final = "0" * 64
+INITIAL_HASH: Final = "0" * 64
 """The previous hash of the first record of a chain."""
 
 FAULTS_MAX: Final = 100
@@ -27,22 +27,22 @@ _TAIL_BYTES_MAX: Final = 250
 _HASH_BYTES: Final = len(b',"hash":"') + 64 + len(b'"}}')
 
 
-class Link(NamedTuple):
+class ChainLink(NamedTuple):
     """A record's sequence number in its chain, and its hash, which depends on all preceding records."""
 
     number: int = 0
-    hash: str = START
+    hash: str = INITIAL_HASH
 
 
-class Record(NamedTuple):
+class ChainedRecord(NamedTuple):
     """The chain ID, link and previous hash that a line claims."""
 
     chain: str
-    link: Link
+    link: ChainLink
     previous: str
 
 
-def extend(chain: str, last: Link, bodies: Iterable[bytes]) -> tuple[list[bytes], Link]:
+def extend_chain(chain: str, last: ChainLink, bodies: Iterable[bytes]) -> tuple[list[bytes], ChainLink]:
     """Chain `bodies` (non-empty JSON objects). Return their lines, without newlines, and the latest link."""
     number, previous = last
     lines = []
@@ -53,96 +53,96 @@ def extend(chain: str, last: Link, bodies: Iterable[bytes]) -> tuple[list[bytes]
         made.update(line)
         previous = made.hexdigest()
         lines.append(line + f',"hash":"{previous}"}}}}'.encode())
-    return lines, Link(number, previous)
+    return lines, ChainLink(number, previous)
 
 
-def place(line: bytes) -> Record | None:
+def parse_chain_fields(line: bytes) -> ChainedRecord | None:
     """Parse the chain fields of a line without verifying them. Return None if it has none."""
     found = _CHAIN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_TAIL_BYTES_MAX), 0))
     if found is None:
         return None
     chain, number, previous, digest = found.groups()
-    return Record(chain.decode(), Link(int(number), digest.decode()), previous.decode())
+    return ChainedRecord(chain.decode(), ChainLink(int(number), digest.decode()), previous.decode())
 
 
-def is_whole(line: bytes, record: Record) -> bool:
+def is_hash_valid(line: bytes, record: ChainedRecord) -> bool:
     """Return whether the record's hash matches the line."""
     return hashlib.sha256(memoryview(line)[:-_HASH_BYTES]).hexdigest() == record.link.hash
 
 
-class Fault(NamedTuple):
+class ChainFault(NamedTuple):
     """A verification failure and its line number, counted from 1 across all files; 0 for the end of the input."""
 
     line: int
     what: str
 
 
-class Run(NamedTuple):
+class ChainRange(NamedTuple):
     """The range of a chain's records that was read, from `first` to `last`. Anchors prove it up to `proved`."""
 
     first: int
-    last: Link
+    last: ChainLink
     proved: int = 0
 
 
-class Report(NamedTuple):
+class VerificationReport(NamedTuple):
     """The result of a verification; `runs` by chain id."""
 
     records: int
-    runs: dict[str, Run]
-    faults: list[Fault]
+    runs: dict[str, ChainRange]
+    faults: list[ChainFault]
 
 
-def verify(
+def verify_lines(
     lines: Iterable[bytes],
     known_of: Callable[[str], Mapping[int, str]],
     prefix: bytes = b"",
     *,
     is_archive: bool = False,
-) -> Report:
+) -> VerificationReport:
     """Verify lines, which must include their newlines.
 
     `known_of` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain. It
     is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number, as
     it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
     """
-    runs: dict[str, Run] = {}
+    runs: dict[str, ChainRange] = {}
     known: dict[str, Mapping[int, str]] = {}
-    faults: list[Fault] = []
+    faults: list[ChainFault] = []
     count = at = 0
     for at, line in enumerate(lines, 1):
         text = line[len(prefix) : -1]
-        record = place(text) if line.startswith(prefix) and line.endswith(b"\n") else None
+        record = parse_chain_fields(text) if line.startswith(prefix) and line.endswith(b"\n") else None
         if record is None:
-            faults.append(Fault(at, "is no audit record"))
+            faults.append(ChainFault(at, "is no audit record"))
         else:
             count += 1
             if record.chain not in known:
                 known[record.chain] = known_of(record.chain)
             run = runs.get(record.chain)
             word = known[record.chain].get(record.link.number)
-            faults += [Fault(at, what) for what in _find_faults(text, record, run, word)]
+            faults += [ChainFault(at, what) for what in _find_faults(text, record, run, word)]
             first, proved = (record.link.number, 0) if run is None else (run.first, run.proved)
-            runs[record.chain] = Run(first, record.link, proved if word is None else record.link.number)
+            runs[record.chain] = ChainRange(first, record.link, proved if word is None else record.link.number)
         if len(faults) >= FAULTS_MAX:
-            return Report(count, runs, faults)
+            return VerificationReport(count, runs, faults)
     for chain, run in runs.items():
         newest = max(known[chain], default=0)
         if not newest:
-            faults.append(Fault(0, f"the cluster knows no chain {chain}, unless it began within the last seconds"))
+            faults.append(ChainFault(0, f"the cluster knows no chain {chain}, unless it began within the last seconds"))
         elif run.last.number < newest and not is_archive:
             missing = _describe_gap(run.last.number + 1, newest, f" of chain {chain}")
-            faults.append(Fault(0, f"{missing} at the end: cut off, or the device lags"))
-    return Report(count, runs, faults if count else [*faults, Fault(0, "there is no record")])
+            faults.append(ChainFault(0, f"{missing} at the end: cut off, or the device lags"))
+    return VerificationReport(count, runs, faults if count else [*faults, ChainFault(0, "there is no record")])
 
 
-def _find_faults(line: bytes, record: Record, run: Run | None, word: str | None) -> Iterator[str]:
+def _find_faults(line: bytes, record: ChainedRecord, run: ChainRange | None, word: str | None) -> Iterator[str]:
     number = record.link.number
-    if not is_whole(line, record):
+    if not is_hash_valid(line, record):
         yield f"record {number} was changed"
     if word is not None and word != record.link.hash:
         yield f"is another record {number} than the cluster knows"
-    before = Link() if run is None and number == 1 else None if run is None else run.last
+    before = ChainLink() if run is None and number == 1 else None if run is None else run.last
     if before is None:
         return
     if number <= before.number:

@@ -11,17 +11,17 @@ from typing import Final
 import structlog
 
 from strongroom_node.audit.sink import Sink, SinkFailed
-from strongroom_node.audit.spool import Position, Spool
-from strongroom_node.audit.table import Device
+from strongroom_node.audit.spool import Spool, SpoolPosition
+from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
 
-PAUSE_SECONDS: Final = 0.2
+DELIVERY_DELAY_SECONDS: Final = 0.2
 """The maximum delay between deliveries. Under load, the delay batches many records into one delivery."""
 
-_PAUSE_SECONDS_MIN: Final = 0.005
-_PAUSE_SECONDS_EACH: Final = 0.002
+_DELAY_SECONDS_MIN: Final = 0.005
+_DELAY_SECONDS_PER_RECORD: Final = 0.002
 """Delay added per record of the previous delivery.
 
 Below 500 records per second the delay stays short, so an operator sees a command in the log right away. Above that rate
@@ -33,20 +33,20 @@ RETRY_SECONDS_MAX: Final = 30.0
 LAGGING_SECONDS: Final = 10.0
 """A device that has been behind for longer is reported as lagging."""
 
-_MARK: Final = struct.Struct(">QQ")
+_POSITION_FORMAT: Final = struct.Struct(">QQ")
 
 
-class Feeder:
+class DeviceDelivery:
     """The delivery task of one device. Its position is persisted in `<device>.fed` in the spool directory."""
 
-    def __init__(self, device: Device, make: Callable[[], Sink], spool: Spool, on_fed: Callable[[], None]) -> None:
+    def __init__(self, device: AuditDevice, make: Callable[[], Sink], spool: Spool, on_fed: Callable[[], None]) -> None:
         """Load the device's position. Raises OSError.
 
         `make` creates the sink on the event loop, at the first delivery and after `reopen`; it may raise BadRequest.
         `on_fed` is called after each successful delivery.
         """
         self.path = device.path
-        self.position = Position()
+        self.position = SpoolPosition()
         """The device has received every record before this position."""
         self.refusal = ""
         """Why the last delivery failed; empty if it succeeded."""
@@ -60,9 +60,11 @@ class Feeder:
         self._delivered = 0
         """The number of records in the last delivery."""
         self._mark = os.open(spool.folder / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        mark = os.pread(self._mark, _MARK.size, 0)
-        if len(mark) == _MARK.size and _MARK.unpack(mark) <= spool.end:  # otherwise it is from another spool
-            self.position = Position(*_MARK.unpack(mark))
+        mark = os.pread(self._mark, _POSITION_FORMAT.size, 0)
+        if (
+            len(mark) == _POSITION_FORMAT.size and _POSITION_FORMAT.unpack(mark) <= spool.end
+        ):  # otherwise it is from another spool
+            self.position = SpoolPosition(*_POSITION_FORMAT.unpack(mark))
 
     @property
     def lag_seconds(self) -> float:
@@ -93,11 +95,11 @@ class Feeder:
                     self._executor, self._deliver_chunk, sink
                 )
             except (SinkFailed, BadRequest, OSError) as error:
-                await self._rest(error)
+                await self._sleep(error)
             else:
                 await self._finish_delivery(began, end)
 
-    async def until_fed(self) -> None:
+    async def wait_until_delivered(self) -> None:
         """Wait until the device has received every record currently in the spool."""
         end = self._spool.end
         while self.position < end:
@@ -116,7 +118,7 @@ class Feeder:
         self._executor.submit(self._close_position_file, is_gone)
         self._executor.shutdown(wait=False)
 
-    async def _finish_delivery(self, began: float, end: Position) -> None:
+    async def _finish_delivery(self, began: float, end: SpoolPosition) -> None:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
             _log.info("audit device takes records again", device=self.path, behind_seconds=round(self.lag_seconds))
@@ -128,9 +130,9 @@ class Feeder:
             self._woken.set()
         if self.position >= end:
             self._behind_since = None if has_all else began
-            await asyncio.sleep(pause_seconds(self._delivered))
+            await asyncio.sleep(compute_delay(self._delivered))
 
-    async def _rest(self, error: Exception) -> None:
+    async def _sleep(self, error: Exception) -> None:
         reason = str(error)[:200]
         if reason != self.refusal:
             _log.error("audit device takes nothing, its records are kept", device=self.path, reason=reason)
@@ -141,13 +143,13 @@ class Feeder:
 
     # --- on the delivery thread
 
-    def _deliver_chunk(self, sink: Sink) -> Position:
+    def _deliver_chunk(self, sink: Sink) -> SpoolPosition:
         """Deliver the next chunk of the spool, and return the position after it."""
         lines, position = self._spool.read(self._device, self.position)
         if lines:
             sink.write(lines)
         self._delivered = len(lines)
-        os.pwrite(self._mark, _MARK.pack(*position), 0)
+        os.pwrite(self._mark, _POSITION_FORMAT.pack(*position), 0)
         return position
 
     def _close_position_file(self, is_gone: bool) -> None:
@@ -156,6 +158,6 @@ class Feeder:
             (self._spool.folder / f"{self._device}.fed").unlink(missing_ok=True)
 
 
-def pause_seconds(delivered: int) -> float:
+def compute_delay(delivered: int) -> float:
     """Return the delay after a delivery of `delivered` records."""
-    return min(max(delivered * _PAUSE_SECONDS_EACH, _PAUSE_SECONDS_MIN), PAUSE_SECONDS)
+    return min(max(delivered * _DELAY_SECONDS_PER_RECORD, _DELAY_SECONDS_MIN), DELIVERY_DELAY_SECONDS)

@@ -16,11 +16,11 @@ from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapIn
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
-COMMON_MAX: Final = 4096
+COMMON_CACHE_SIZE: Final = 4096
 """Maximum number of (caller, mount) pairs whose common part is cached, at about 1 KiB each."""
 
-TOLD_MAX: Final = 4096
-TOLD_BYTES_MAX: Final = 4096
+DATA_CACHE_SIZE: Final = 4096
+CACHED_DATA_BYTES_MAX: Final = 4096
 """Limits for the cache of hashed response data: the number of entries, and the size of each."""
 
 _SECRET_HEADERS: Final = frozenset({"authorization", "cookie", "x-vault-token"})
@@ -30,7 +30,7 @@ _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 _NOTHING: Final[frozenset[str]] = frozenset()
 
 
-class Style(NamedTuple):
+class EntryFormat(NamedTuple):
     """The format options of a device."""
 
     log_raw: bool = False
@@ -55,7 +55,7 @@ class _Common(NamedTuple):
     """The start of `response`: an opening brace, then members that are each followed by a comma."""
 
 
-class _Told(NamedTuple):
+class _CachedData(NamedTuple):
     """Cached response data, hashed and encoded as JSON. It is valid while the source and the mount are unchanged."""
 
     source: object
@@ -70,7 +70,7 @@ class SharedPart(msgspec.Struct):
     request: bytes
 
 
-class _Particulars(msgspec.Struct):
+class _RequestMembers(msgspec.Struct):
     """The members of `request` that are always present and vary per request."""
 
     id: str
@@ -80,16 +80,16 @@ class _Particulars(msgspec.Struct):
     remote_port: int
 
 
-class EntryMaker:
+class EntryBuilder:
     """The builder of one device's entries."""
 
-    def __init__(self, hasher: Hasher, style: Style) -> None:
+    def __init__(self, hasher: Hasher, style: EntryFormat) -> None:
         self.hasher = hasher
         self._style = style
         self._common: dict[tuple[object, ...], _Common] = {}
-        self._told: dict[str, _Told] = {}
+        self._told: dict[str, _CachedData] = {}
 
-    def shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
+    def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
         """Build the part that both entries share. Call this after the ACL check.
 
         `headers` holds the audited request headers by lowercase name, with their HMAC flag.
@@ -106,17 +106,19 @@ class EntryMaker:
         ):
             common = self._build_common(key, request)
         particulars = _encode(
-            _Particulars(request.id, request.operation, request.path, request.remote_address, request.remote_port)
+            _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
         beginning = b"%b,%b" % (particulars[:-1], common.request)
         return SharedPart(common, _complete_object(beginning, self._format_request(request, headers)))
 
-    def request(self, shared: SharedPart, time: str, error: str) -> bytes:
+    def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
         start = f'{{"time":"{time}","type":"request","auth":'.encode()
         return b"".join((start, shared.common.auth, b',"request":', shared.request, _encode_error(error), b"}"))
 
-    def response(self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str) -> bytes:
+    def build_response_entry(
+        self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str
+    ) -> bytes:
         """Build the response entry for a response or an error."""
         auth = shared.common.auth
         if request.auth is None and response is not None and response.auth is not None:
@@ -129,14 +131,14 @@ class EntryMaker:
 
     # --- hashing
 
-    def _text(self, value: str) -> str:
-        return value if self._style.log_raw else self.hasher.text(value)
+    def _hash_text(self, value: str) -> str:
+        return value if self._style.log_raw else self.hasher.hash_text(value)
 
     def _hash_accessor(self, value: str) -> str:
-        return self._text(value) if self._style.hmac_accessor else value
+        return self._hash_text(value) if self._style.hmac_accessor else value
 
     def _hash_tree(self, value: Any, shown: tuple[str, ...]) -> Any:
-        return value if self._style.log_raw else self.hasher.data(value, frozenset(shown) if shown else _NOTHING)
+        return value if self._style.log_raw else self.hasher.hash_data(value, frozenset(shown) if shown else _NOTHING)
 
     # --- the request
 
@@ -149,7 +151,10 @@ class EntryMaker:
             shared_request |= shared_response | {"mount_running_version": RUNNING_VERSION}
             shared_response["mount_running_plugin_version"] = RUNNING_VERSION
         if caller is not None:
-            token, accessor = self._text(request.token), self._hash_accessor(caller.accessor) if caller.accessor else ""
+            token, accessor = (
+                self._hash_text(request.token),
+                self._hash_accessor(caller.accessor) if caller.accessor else "",
+            )
             auth = _format_caller(
                 token, accessor, caller, request.identity_policies, self._format_metadata(caller.meta)
             )
@@ -170,7 +175,7 @@ class EntryMaker:
             _encode(shared_response)[:-1] + b"," if shared_response else b"{",
         )
         if request.is_allowed:
-            if len(self._common) >= COMMON_MAX:
+            if len(self._common) >= COMMON_CACHE_SIZE:
                 del self._common[next(iter(self._common))]
             self._common[key] = common
         return common
@@ -183,7 +188,7 @@ class EntryMaker:
                 _omit_unrecorded_fields(request, request.data), config.audit_non_hmac_request_keys if config else ()
             )
         if request.auth is None and request.token:
-            made["client_token"] = self._text(request.token)
+            made["client_token"] = self._hash_text(request.token)
         if request.wrap_ttl:
             made["wrap_ttl"] = int(request.wrap_ttl)
         if headers and (shown := self._format_headers(request, headers)):
@@ -197,17 +202,17 @@ class EntryMaker:
             if wanted is not None:
                 value = given.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
                 is_hidden = wanted.get("hmac") or name.lower() in _SECRET_HEADERS
-                shown.setdefault(name.lower(), []).append(self._text(value) if is_hidden else value)
+                shown.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
         return shown
 
     # --- the response
 
     def _format_response(self, request: Request, response: Response | None, error: str) -> dict[str, Any]:
         if response is None:
-            return {"data": {"error": self._text(error)}} if error else {}
+            return {"data": {"error": self._hash_text(error)}} if error else {}
         made: dict[str, Any] = {}
         if response.data is not None:
-            made["data"] = self._data(request, response.data, response.source)
+            made["data"] = self._hash_data(request, response.data, response.source)
         elif response.raw is not None:
             made["data"] = self._format_raw_response(response.raw)
         if response.auth is not None:
@@ -220,7 +225,7 @@ class EntryMaker:
             made["wrap_info"] = self._format_wrap_info(response.wrap_info)
         return made
 
-    def _data(self, request: Request, data: dict[str, Any], source: object) -> Any:
+    def _hash_data(self, request: Request, data: dict[str, Any], source: object) -> Any:
         """Hash response data for an entry. The result is cached, because hashing is slow and secrets are reread."""
         mount = request.mount
         told = self._told.get(request.path)
@@ -234,23 +239,23 @@ class EntryMaker:
         if source is None or self._style.log_raw:  # never cache plaintext
             return shown
         encoded = msgspec.Raw(_encode(shown))
-        if len(encoded) <= TOLD_BYTES_MAX:
-            if len(self._told) >= TOLD_MAX:
+        if len(encoded) <= CACHED_DATA_BYTES_MAX:
+            if len(self._told) >= DATA_CACHE_SIZE:
                 del self._told[next(iter(self._told))]
-            self._told[request.path] = _Told(source, mount, encoded)
+            self._told[request.path] = _CachedData(source, mount, encoded)
         return encoded
 
     def _format_raw_response(self, raw: EncodedResponse) -> dict[str, Any]:
         return {
             "http_content_type": raw.content_type,
-            "http_raw_body": self._text(raw.body.decode("utf-8", "replace")),
+            "http_raw_body": self._hash_text(raw.body.decode("utf-8", "replace")),
             "http_status_code": raw.status,
         }
 
     def _format_wrap_info(self, info: WrapInfo) -> dict[str, Any]:
         made = {
             "ttl": info.ttl,
-            "token": self._text(info.token),
+            "token": self._hash_text(info.token),
             "accessor": self._hash_accessor(info.accessor),
             "creation_time": info.creation_time,
             "creation_path": info.creation_path,
@@ -261,7 +266,7 @@ class EntryMaker:
 
     def _format_metadata(self, told: dict[str, str]) -> dict[str, str]:
         """Return token metadata with `nonce` hashed, because an EC2 instance can use its nonce to log in again."""
-        return {**told, "nonce": self._text(told["nonce"])} if "nonce" in told else told
+        return {**told, "nonce": self._hash_text(told["nonce"])} if "nonce" in told else told
 
     def _format_issued_token(self, auth: Auth) -> dict[str, Any]:
         return {
@@ -271,7 +276,7 @@ class EntryMaker:
             "token_type": auth.token_type,
             "token_ttl": auth.lease_duration,
             **_omit_empty(
-                client_token=auth.client_token and self._text(auth.client_token),
+                client_token=auth.client_token and self._hash_text(auth.client_token),
                 accessor=auth.accessor and self._hash_accessor(auth.accessor),
                 identity_policies=auth.identity_policies,
                 metadata=self._format_metadata(auth.metadata),

@@ -21,7 +21,7 @@ _PLAIN: Final = frozenset({type(None), bool, int, float})
 _LISTS: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
-WHOLE: Final = "hmac_of_all"
+WHOLE_OBJECT_KEY: Final = "hmac_of_all"
 """The key of the single HMAC that replaces an object with more than `VALUES_MAX` values."""
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)")
@@ -32,7 +32,7 @@ VALUES_MAX: Final = 10_000
 """Maximum number of values per object that are hashed individually, which takes 15 ms. Any client can send far more."""
 
 
-def new_salt() -> bytes:
+def generate_salt() -> bytes:
     """Generate a salt. A device keeps its salt for its lifetime."""
     return random_bytes(SALT_BYTES)
 
@@ -52,7 +52,7 @@ class Hasher:
         outer.update(self._inner.digest())
         self._nothing = PREFIX + outer.hexdigest()  # the empty string occurs in nearly every KV response
 
-    def text(self, value: str) -> str:
+    def hash_text(self, value: str) -> str:
         """Return the prefixed HMAC of a string."""
         if not value:
             return self._nothing
@@ -61,37 +61,37 @@ class Hasher:
         outer.update(inner.digest())
         return PREFIX + outer.hexdigest()
 
-    def data(self, value: Any, shown: frozenset[str]) -> Any:
-        """Hash like `tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
+    def hash_data(self, value: Any, shown: frozenset[str]) -> Any:
+        """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
         # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
-            return {WHOLE: self.text(msgspec.json.encode(value, enc_hook=str).decode())}
-        return self.tree(value, shown)
+            return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
+        return self.hash_tree(value, shown)
 
-    def tree(self, value: Any, shown: frozenset[str]) -> Any:
+    def hash_tree(self, value: Any, shown: frozenset[str]) -> Any:
         """Replace every string with its HMAC, except keys, timestamps and strings under a key in `shown`."""
         kind = type(value)
         if kind is _RAW:
             value = _decode(value)
             kind = type(value)
         if kind is dict:
-            text = self.text
+            text = self.hash_text
             made = {}
             for name, item in value.items():
                 kind = type(item)
                 if kind is str:
-                    made[name] = item if name in shown or (item[10:11] == "T" and is_time(item)) else text(item)
+                    made[name] = item if name in shown or (item[10:11] == "T" and is_timestamp(item)) else text(item)
                 elif kind in _PLAIN or (name in shown and kind in _LISTS and all(type(each) is str for each in item)):
                     made[name] = item
                 else:
-                    made[name] = self.tree(item, shown)
+                    made[name] = self.hash_tree(item, shown)
             return made
         if kind in _PLAIN:
             return value
         if kind in _LISTS:
-            return [self.tree(item, shown) for item in value]
+            return [self.hash_tree(item, shown) for item in value]
         told = str(value)
-        return told if is_time(told) else self.text(told)
+        return told if is_timestamp(told) else self.hash_text(told)
 
 
 def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
@@ -116,6 +116,6 @@ def _count_commas(raw: msgspec.Raw) -> int:
     return count(bytes(raw), b",", VALUES_MAX + 1)
 
 
-def is_time(value: str) -> bool:
+def is_timestamp(value: str) -> bool:
     """Return whether a string is an RFC 3339 timestamp. Vault does not hash those either."""
     return len(value) <= _TIME_CHARACTERS_MAX and _TIME.fullmatch(value) is not None

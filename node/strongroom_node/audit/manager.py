@@ -16,16 +16,16 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_node.audit.anchors import Anchors, Told
+from strongroom_node.audit.anchors import AnchorStore, ReportedLink
 from strongroom_node.audit.broker import AuditBroker
-from strongroom_node.audit.delivery import Feeder
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.devices.registry import make_sink
-from strongroom_node.audit.hashing import new_salt
-from strongroom_node.audit.options import flag, style_of
+from strongroom_node.audit.delivery import DeviceDelivery
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.devices.registry import create_sink
+from strongroom_node.audit.hashing import generate_salt
+from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
-from strongroom_node.audit.table import Device, DeviceTable, require_free
+from strongroom_node.audit.table import AuditDevice, DeviceTable, require_free_path
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
@@ -34,38 +34,38 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("audit")
 
-LOOK_SECONDS: Final = 1.0
+MAINTENANCE_INTERVAL_SECONDS: Final = 1.0
 """Poll interval for devices that were enabled through another node."""
 
-ANCHOR_SECONDS: Final = 5.0
+ANCHOR_INTERVAL_SECONDS: Final = 5.0
 """Interval for sending the latest links to the cluster. More recent records could still be altered undetected."""
 
-STOP_SECONDS_MAX: Final = 2.0
+STOP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
 
-Tell = Callable[[list[Told]], Awaitable[None]]
+SendLinks = Callable[[list[ReportedLink]], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class DeviceRestrictions:
     """Restrictions that the server configuration places on enabling audit devices."""
 
-    folders: Folders = field(default_factory=Folders)
+    folders: AllowedDirectories = field(default_factory=AllowedDirectories)
     allows_devices: bool = True
     allows_prefix: bool = False
 
 
-class Auditing:
-    """The audit components of a node. Call `open` at startup, `begin` after each unseal and `close` at shutdown."""
+class AuditManager:
+    """A node's audit components. Call `open` at startup, `start_delivery` after each unseal, `close` at shutdown."""
 
     def __init__(
         self,
         barrier: Barrier,
         folder: Path | None,
         headers: Callable[[], dict[str, Any]],
-        tell: Tell,
+        tell: SendLinks,
         now: Callable[[], float],
-        rules: Rules,
+        rules: DeviceRestrictions,
     ) -> None:
         """Create the components. `folder` is the storage directory, or None for a temporary spool.
 
@@ -73,21 +73,21 @@ class Auditing:
         """
         self.rules = rules
         self.table = DeviceTable(barrier)
-        self.anchors = Anchors(barrier, now)
+        self.anchors = AnchorStore(barrier, now)
         self._barrier, self._tell = barrier, tell
         self._is_temporary = folder is None
         if folder is None:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
         else:
             self.spool = Spool(folder / "audit")
-        self.writer = SpoolWriter(self.spool, self._wake_feeders)
+        self.writer = SpoolWriter(self.spool, self._wake_deliveries)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
-        self._feeders: dict[str, tuple[Feeder, asyncio.Task[None]]] = {}
-        self._taken_up: Mapping[str, Device] = {}
+        self._feeders: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
+        self._taken_up: Mapping[str, AuditDevice] = {}
         self._changed = asyncio.Event()
         self._looking: asyncio.Task[None] | None = None
-        self._links: list[Told] = []
-        self._told: list[Told] = []
+        self._links: list[ReportedLink] = []
+        self._told: list[ReportedLink] = []
         self._anchored_at = 0.0
 
     # --- lifecycle
@@ -97,28 +97,28 @@ class Auditing:
         if self.spool.folder.exists():
             self.spool.open()
 
-    def begin(self) -> None:
+    def start_delivery(self) -> None:
         """Start delivering to the enabled devices once the barrier is unsealed."""
         if self._looking is None:
             self._looking = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
 
-    async def seal(self) -> None:
+    async def prepare_for_seal(self) -> None:
         """Send the latest links and drop the cached salts before the barrier is sealed."""
         with suppress(TimeoutError, StorageError, RequestError):
             self._links = self._collect_latest_links()
-            async with asyncio.timeout(LOOK_SECONDS):
+            async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
                 await self._send_links()
-        self.broker.forget()
+        self.broker.clear_salts()
 
     async def close(self) -> None:
-        """Flush pending records to the spool, and deliver as many as possible within `STOP_SECONDS_MAX`."""
+        """Flush pending records to the spool, and deliver as many as possible within `STOP_TIMEOUT_SECONDS`."""
         await asyncio.sleep(0)  # let the broker write its queued entries
         await self.writer.close()
         with suppress(TimeoutError):
-            async with asyncio.timeout(STOP_SECONDS_MAX):
-                for feeder in self.feeders:
+            async with asyncio.timeout(STOP_TIMEOUT_SECONDS):
+                for feeder in self.deliveries:
                     if not feeder.refusal:
-                        await feeder.until_fed()
+                        await feeder.wait_until_delivered()
         tasks = [task for _, task in self._feeders.values()]
         if self._looking is not None:
             tasks.append(self._looking)
@@ -133,17 +133,17 @@ class Auditing:
 
     # --- devices
 
-    async def enable(self, device: Device) -> None:
+    async def enable(self, device: AuditDevice) -> None:
         """Test a device on this node, then enable it on every node. Raises BadRequest."""
         rules, options = self.rules, device.options
         if not rules.allows_devices:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
         if options.get("prefix") and not rules.allows_prefix:
             raise BadRequest("the configuration does not allow audit devices with a prefix: allow_audit_log_prefixing")
-        style_of(options)
-        sink = make_sink(device.type, options, rules.folders)
-        require_free(device.path, self.table.all())
-        if not flag(options, "skip_test"):
+        parse_entry_format(options)
+        sink = create_sink(device.type, options, rules.folders)
+        require_free_path(device.path, self.table.all())
+        if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(_probe_sink, sink)
         await self.table.add(device)
         self._changed.set()
@@ -154,20 +154,20 @@ class Auditing:
         await self.table.remove(path)
         self._changed.set()
 
-    def reload(self, rules: Rules) -> None:
+    def reload(self, rules: DeviceRestrictions) -> None:
         """Apply new restrictions, and reopen the files and connections of all devices, as log rotation requires."""
         self.rules = rules
         for feeder, _ in self._feeders.values():
             feeder.reopen()
 
     @property
-    def feeders(self) -> list[Feeder]:
+    def deliveries(self) -> list[DeviceDelivery]:
         """Return the feeders, one for each enabled device."""
         return [feeder for feeder, _ in self._feeders.values()]
 
     # --- background work
 
-    def _wake_feeders(self) -> None:
+    def _wake_deliveries(self) -> None:
         """Wake the feeders, because new records are durable."""
         for feeder, _ in self._feeders.values():
             feeder.wake()
@@ -179,10 +179,10 @@ class Auditing:
             self._changed.clear()
             try:
                 if self.spool.is_full:
-                    self.spool.look()
+                    self.spool.check_capacity()
                 if not self._barrier.is_sealed:
-                    self._reconcile_feeders(self.table.all())
-                    if monotonic() >= self._anchored_at + ANCHOR_SECONDS:
+                    self._reconcile_deliveries(self.table.all())
+                    if monotonic() >= self._anchored_at + ANCHOR_INTERVAL_SECONDS:
                         self._anchored_at = monotonic()
                         await self._send_links()
                     # Sent on a later iteration, by which time a healthy device has these records.
@@ -190,17 +190,17 @@ class Auditing:
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit is not looked after", error=type(error).__name__, reason=str(error)[:200])
             with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_SECONDS):
+                async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
                     await self._changed.wait()
 
-    def _reconcile_feeders(self, devices: Mapping[str, Device]) -> None:
+    def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
         """Start feeders for newly enabled devices, restart failed ones, and stop those of disabled devices."""
         wanted = {device.uuid: device for device in devices.values()}
         for uuid in self._feeders.keys() - wanted.keys():
             feeder, task = self._feeders.pop(uuid)
             task.cancel()
             feeder.close(is_gone=True)
-            self.spool.forget(uuid)
+            self.spool.drop_chain(uuid)
             _log.info("audit device disabled", device=feeder.path, behind_seconds=round(feeder.lag_seconds))
         for uuid, device in wanted.items():
             known = self._feeders.get(uuid)
@@ -209,14 +209,15 @@ class Auditing:
                 known[0].close(is_gone=False)
                 known = None
             if known is None:
-                self._start_feeder(device)
+                self._start_device_delivery(device)
         self._taken_up = devices
         self._trim_spool()
 
-    def _start_feeder(self, device: Device) -> None:
+    def _start_device_delivery(self, device: AuditDevice) -> None:
         self.spool.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        feeder = Feeder(device, lambda: make_sink(device.type, device.options, self.rules.folders), self.spool,
-                        self._trim_spool)  # fmt: skip
+        feeder = DeviceDelivery(
+            device, lambda: create_sink(device.type, device.options, self.rules.folders), self.spool, self._trim_spool
+        )
         task = asyncio.get_running_loop().create_task(feeder.run(), name=f"audit device {device.path}")
         self._feeders[device.uuid] = feeder, task
 
@@ -226,14 +227,14 @@ class Auditing:
             return  # a newly enabled device may still need them
         position = min((feeder.position for feeder, _ in self._feeders.values()), default=self.spool.end)
         try:
-            self.spool.release(position)
+            self.spool.delete_before(position)
         except OSError as error:
             _log.warning("delivered audit records are not deleted", reason=str(error)[:200])
 
-    def _collect_latest_links(self) -> list[Told]:
+    def _collect_latest_links(self) -> list[ReportedLink]:
         heads = self.spool.heads
         paths = {device.uuid: device.path for device in self.table.all().values()}
-        return [Told(head.id, paths[uuid], *head.link) for uuid, head in heads.items() if uuid in paths]
+        return [ReportedLink(head.id, paths[uuid], *head.link) for uuid, head in heads.items() if uuid in paths]
 
     async def _send_links(self) -> None:
         links = self._links
@@ -242,10 +243,17 @@ class Auditing:
             self._told = links
 
 
-def new_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> Device:
+def create_device(path: str, kind: str, description: str, options: dict[str, str], *, local: bool) -> AuditDevice:
     """Create a device with a random ID and salt."""
-    return Device(uuid=random_uuid(), path=path, type=kind, description=description, options=options, local=local,
-                  salt=new_salt())  # fmt: skip
+    return AuditDevice(
+        uuid=random_uuid(),
+        path=path,
+        type=kind,
+        description=description,
+        options=options,
+        local=local,
+        salt=generate_salt(),
+    )
 
 
 def _probe_sink(sink: Sink) -> None:

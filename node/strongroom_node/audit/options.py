@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_node.audit.entry import Style
+from strongroom_node.audit.entry import EntryFormat
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 
@@ -12,7 +12,7 @@ _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
 PREFIX_CHARACTERS_MAX: Final = 128
 
 
-def flag(options: Mapping[str, str], name: str, *, default: bool = False) -> bool:
+def parse_flag(options: Mapping[str, str], name: str, *, default: bool = False) -> bool:
     """Parse a boolean option. Raises BadRequest."""
     text = options.get(name)
     if text is None:
@@ -22,7 +22,7 @@ def flag(options: Mapping[str, str], name: str, *, default: bool = False) -> boo
     return text in _TRUE
 
 
-def seconds(options: Mapping[str, str], name: str, default: float, longest: float) -> float:
+def parse_seconds(options: Mapping[str, str], name: str, default: float, longest: float) -> float:
     """Parse a positive duration option into seconds. Raises BadRequest."""
     text = options.get(name)
     if text is None:
@@ -36,18 +36,18 @@ def seconds(options: Mapping[str, str], name: str, default: float, longest: floa
     return value
 
 
-def style_of(options: Mapping[str, str]) -> Style:
+def parse_entry_format(options: Mapping[str, str]) -> EntryFormat:
     """Parse the format options of a device. Raises BadRequest."""
     if (form := options.get("format", "json")) not in {"", "json"}:
         raise BadRequest(f'unknown format type "{form[:40]}"')
-    return Style(
-        log_raw=flag(options, "log_raw"),
-        hmac_accessor=flag(options, "hmac_accessor", default=True),
-        elide_list_responses=flag(options, "elide_list_responses"),
+    return EntryFormat(
+        log_raw=parse_flag(options, "log_raw"),
+        hmac_accessor=parse_flag(options, "hmac_accessor", default=True),
+        elide_list_responses=parse_flag(options, "elide_list_responses"),
     )
 
 
-def prefix_of(options: Mapping[str, str]) -> bytes:
+def parse_prefix(options: Mapping[str, str]) -> bytes:
     """Parse the `prefix` option, which is prepended to each line. Raises BadRequest."""
     text = options.get("prefix", "")
     if len(text) > PREFIX_CHARACTERS_MAX or not text.isprintable():

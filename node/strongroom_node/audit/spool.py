@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from strongroom_node.audit import chain
-from strongroom_node.audit.chain import Link
+from strongroom_node.audit.chain import ChainLink
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import free_bytes, sync_directory
 
@@ -34,25 +34,25 @@ _SUFFIX: Final = ".log"
 _FLAGS: Final = os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
-class Position(NamedTuple):
+class SpoolPosition(NamedTuple):
     """The start of a line: a segment number and a byte offset."""
 
     segment: int = 0
     offset: int = 0
 
 
-class Chain(NamedTuple):
+class ChainHead(NamedTuple):
     """The hash chain of one device on this node: its ID and latest link."""
 
     id: str
-    link: Link = Link()
+    link: ChainLink = ChainLink()
 
 
-class Chained(NamedTuple):
+class EncodedRecords(NamedTuple):
     """Records encoded for the spool, and the resulting heads of their chains."""
 
     data: bytes
-    heads: dict[str, Chain]
+    heads: dict[str, ChainHead]
 
 
 class Spool:
@@ -71,12 +71,12 @@ class Spool:
     ) -> None:
         """Set up the spool without accessing the disk."""
         self.folder = folder
-        self.heads: dict[str, Chain] = {}
+        self.heads: dict[str, ChainHead] = {}
         """The durable chain heads by device. The dictionary is replaced, never mutated."""
-        self.end = Position()
+        self.end = SpoolPosition()
         """The end of the last durable line."""
         self.is_full = False
-        """Whether the backlog is too large to accept more records. `look` updates it."""
+        """Whether the backlog is too large to accept more records. `check_capacity` updates it."""
         # O_DSYNC writes and syncs in one system call. With two calls, the thread would wait for the GIL in between.
         self._flags = _FLAGS | (0 if volatile else os.O_DSYNC)
         self._segment_bytes, self._bytes_max = segment_bytes, bytes_max
@@ -105,19 +105,19 @@ class Spool:
         if not good:
             return False
         try:
-            heads = msgspec.json.decode(raw[:good], type=dict[str, Chain])
+            heads = msgspec.json.decode(raw[:good], type=dict[str, ChainHead])
         except msgspec.DecodeError:
             heads = {}  # a corrupt header must not lose the records after it
         while end := raw.find(b"\n", at) + 1:
             device, _, line = raw[at : end - 1].partition(b" ")
-            record = chain.place(line)
-            if record is not None and chain.is_whole(line, record):
-                heads[device.decode("ascii", "replace")] = Chain(record.chain, record.link)
+            record = chain.parse_chain_fields(line)
+            if record is not None and chain.is_hash_valid(line, record):
+                heads[device.decode("ascii", "replace")] = ChainHead(record.chain, record.link)
                 good = end
             at = end
         if good < len(raw):
             os.truncate(path, good)
-        self.heads, self.end = heads, Position(number, good)
+        self.heads, self.end = heads, SpoolPosition(number, good)
         self._sizes[number] = good
         self._file = os.open(path, self._flags)
         return True
@@ -136,39 +136,39 @@ class Spool:
         with self._sizes_lock:
             return sum(self._sizes.values())
 
-    def look(self) -> None:
+    def check_capacity(self) -> None:
         """Update `is_full` from the size of the spool and the free space."""
         size = self.size
         self.is_full = size > self._bytes_max or (size > _PILED_BYTES and free_bytes(self.folder) < FREE_BYTES_MIN)
 
     def append(self, records: Iterable[tuple[str, bytes]]) -> None:
         """Chain records (a device ID and a JSON object each) and write them atomically and durably. Raises OSError."""
-        self.write(self.chained(records))
+        self.write(self.encode_records(records))
 
-    def chained(self, records: Iterable[tuple[str, bytes]]) -> Chained:
+    def encode_records(self, records: Iterable[tuple[str, bytes]]) -> EncodedRecords:
         """Chain and encode records for `write`. Any intervening write invalidates the result."""
         bodies: dict[str, list[bytes]] = {}
         for device, body in records:
             bodies.setdefault(device, []).append(body)
-        heads: dict[str, Chain] = {}
+        heads: dict[str, ChainHead] = {}
         data: list[bytes] = []
         for device, some in bodies.items():
-            head = self.heads.get(device) or Chain(random_bytes(8).hex())
-            lines, link = chain.extend(head.id, head.link, some)
-            heads[device] = Chain(head.id, link)
+            head = self.heads.get(device) or ChainHead(random_bytes(8).hex())
+            lines, link = chain.extend_chain(head.id, head.link, some)
+            heads[device] = ChainHead(head.id, link)
             mark = device.encode() + b" "
             data += mark, (b"\n" + mark).join(lines), b"\n"
-        return Chained(b"".join(data), heads)
+        return EncodedRecords(b"".join(data), heads)
 
-    def write(self, chained: Chained) -> None:
+    def write(self, chained: EncodedRecords) -> None:
         """Write records atomically and durably. Raises OSError."""
-        self.look()
+        self.check_capacity()
         if self._file < 0 or self.end.offset >= self._segment_bytes:
-            self._begin()
+            self._start_segment()
         self._append_data(chained.data)
         self.heads = {**self.heads, **chained.heads}
 
-    def _begin(self) -> None:
+    def _start_segment(self) -> None:
         for device in self._forgotten & self.heads.keys():
             self.heads = {known: head for known, head in self.heads.items() if known != device}
         number, header = self.end.segment + 1, msgspec.json.encode(self.heads) + b"\n"
@@ -184,7 +184,7 @@ class Spool:
             raise
         self.close()
         self._file, self._is_torn = file, False
-        self._grow(Position(number, len(header)))
+        self._grow(SpoolPosition(number, len(header)))
 
     def _append_data(self, data: bytes) -> None:
         segment, offset = self.end
@@ -198,32 +198,32 @@ class Spool:
             self._is_torn = False
             raise
         self._is_torn = False
-        self._grow(Position(segment, offset + len(data)))
+        self._grow(SpoolPosition(segment, offset + len(data)))
 
-    def _grow(self, end: Position) -> None:
+    def _grow(self, end: SpoolPosition) -> None:
         with self._sizes_lock:
             self._sizes[end.segment] = end.offset
         self.end = end
 
-    def forget(self, device: str) -> None:
+    def drop_chain(self, device: str) -> None:
         """Drop the chain of a disabled device when the next segment starts."""
         self._forgotten.add(device)
 
     # --- delivery
 
-    def read(self, device: str, position: Position) -> tuple[list[bytes], Position]:
+    def read(self, device: str, position: SpoolPosition) -> tuple[list[bytes], SpoolPosition]:
         """Read about 1 MiB from `position`. Return the device's lines in it and the next position. Raises OSError."""
         end = self.end
         with self._sizes_lock:
-            position = max(position, Position(min(self._sizes, default=0)))
+            position = max(position, SpoolPosition(min(self._sizes, default=0)))
         mark = device.encode() + b" "
         while position < end:
             segment, offset = position
             raw = self._read_chunk(segment, offset, end.offset if segment == end.segment else None)
             if raw:
                 found = [line[len(mark) : -1] for line in BytesIO(raw) if line.startswith(mark)]
-                return found, Position(segment, offset + len(raw))
-            position = Position(segment + 1)
+                return found, SpoolPosition(segment, offset + len(raw))
+            position = SpoolPosition(segment + 1)
         return [], end
 
     def _read_chunk(self, segment: int, offset: int, end: int | None) -> bytes:
@@ -237,7 +237,7 @@ class Spool:
         except FileNotFoundError:
             return b""
 
-    def release(self, position: Position) -> None:
+    def delete_before(self, position: SpoolPosition) -> None:
         """Delete the segments before `position`, which every device has received. The latest segment is always kept.
 
         Raises OSError.
@@ -248,7 +248,7 @@ class Spool:
                 self._get_segment_path(number).unlink(missing_ok=True)
                 del self._sizes[number]
         if numbers:
-            self.look()
+            self.check_capacity()
 
     def _get_segment_path(self, number: int) -> Path:
         return self.folder / f"{number:016d}{_SUFFIX}"

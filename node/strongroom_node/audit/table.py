@@ -14,7 +14,7 @@ DEVICES_MAX: Final = 16
 _RECORD: Final = "devices"
 
 
-class Device(msgspec.Struct, frozen=True, kw_only=True):
+class AuditDevice(msgspec.Struct, frozen=True, kw_only=True):
     """An enabled audit device. `path` ends with a slash; `uuid` and `salt` are unique and never change."""
 
     uuid: str
@@ -37,15 +37,15 @@ class DeviceTable:
         self.barrier = barrier
         self._view = barrier.view("core/audit/")
 
-    def all(self) -> Mapping[str, Device]:
+    def all(self) -> Mapping[str, AuditDevice]:
         """Return all devices, as the same object until one is enabled or disabled. Raises BarrierSealed."""
         return self._view.get_checked(_RECORD, _decode_devices) or _NONE
 
-    async def add(self, device: Device) -> None:
+    async def add(self, device: AuditDevice) -> None:
         """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
             before = tx.get_checked(_RECORD, _decode_devices) or _NONE
-            require_free(device.path, before)
+            require_free_path(device.path, before)
             tx.put(_RECORD, msgspec.msgpack.encode({**before, device.path: device}))
         await tx.commit()
 
@@ -59,7 +59,7 @@ class DeviceTable:
         return await tx.commit() > 0
 
 
-def require_free(path: str, devices: Mapping[str, Device]) -> None:
+def require_free_path(path: str, devices: Mapping[str, AuditDevice]) -> None:
     """Raise BadRequest if a device is enabled at, above or below a path, or if the device limit is reached."""
     if any(taken.startswith(path) or path.startswith(taken) for taken in devices):
         raise BadRequest("path already in use")
@@ -67,8 +67,8 @@ def require_free(path: str, devices: Mapping[str, Device]) -> None:
         raise BadRequest(f"there are {DEVICES_MAX} audit devices already")
 
 
-_NONE: Final[Mapping[str, Device]] = {}
+_NONE: Final[Mapping[str, AuditDevice]] = {}
 
 
-def _decode_devices(packed: bytes) -> dict[str, Device]:
-    return msgspec.msgpack.decode(packed, type=dict[str, Device])
+def _decode_devices(packed: bytes) -> dict[str, AuditDevice]:
+    return msgspec.msgpack.decode(packed, type=dict[str, AuditDevice])

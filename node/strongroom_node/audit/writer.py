@@ -11,7 +11,7 @@ import structlog
 
 from strongroom_cluster.stats import ObservationRing
 from strongroom_cluster.sync_speed import SyncSpeed
-from strongroom_node.audit.spool import Chained, Spool
+from strongroom_node.audit.spool import EncodedRecords, Spool
 from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
@@ -24,7 +24,7 @@ class RecordLost(Exception):
     """A record was not stored, so the request must not be executed, or its response must not be sent."""
 
 
-class RecordKeeper(Protocol):
+class RecordWriter(Protocol):
     """Storage for a broker's records: a `SpoolWriter`, or in a worker a channel to the core process."""
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
@@ -36,7 +36,7 @@ class RecordKeeper(Protocol):
 
 
 class SpoolWriter:
-    """The RecordKeeper for the local spool. It runs on one event loop and calls `on_written` after each batch."""
+    """The RecordWriter for the local spool. It runs on one event loop and calls `on_written` after each batch."""
 
     def __init__(self, spool: Spool, on_written: Callable[[], None]) -> None:
         self.write_seconds = ObservationRing()
@@ -55,7 +55,7 @@ class SpoolWriter:
         return monotonic() - self._failed_at < FAILING_SECONDS or self._spool.is_full
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
-        """See RecordKeeper."""
+        """See RecordWriter."""
         if self._spool.is_full and not is_urgent:
             refused = WriteFuture()
             refused.fail(self._report_failure("the spool is full: a device takes nothing"))
@@ -82,7 +82,7 @@ class SpoolWriter:
         if ticket is None:
             return
         # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
-        chained = self._spool.chained(records)
+        chained = self._spool.encode_records(records)
         if not self._pace.is_slow:
             try:
                 seconds = self._write_to_spool(chained)
@@ -96,7 +96,7 @@ class SpoolWriter:
         self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, chained)
         self._writing.add_done_callback(partial(self._handle_write_result, ticket))
 
-    def _write_to_spool(self, chained: Chained) -> float:
+    def _write_to_spool(self, chained: EncodedRecords) -> float:
         began = perf_counter()
         self._spool.write(chained)
         return perf_counter() - began

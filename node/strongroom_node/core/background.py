@@ -8,13 +8,13 @@ import structlog
 
 from strongroom_node.sdk.running import BackgroundTasks
 
-RESTART_SECONDS = 1.0
+RESTART_DELAY_SECONDS = 1.0
 """The delay before a failed task is restarted."""
 
 _log = structlog.get_logger("core")
 
 
-class Background(BackgroundTasks):
+class LoopSupervisor(BackgroundTasks):
     """A supervisor of named loops. It logs and restarts a loop that fails, and cancels all loops on `stop`."""
 
     def start(self, name: str, loop: Callable[[], Coroutine[Any, Any, None]]) -> None:
@@ -30,4 +30,4 @@ async def _supervise_loop(name: str, loop: Callable[[], Coroutine[Any, Any, None
             _log.error("background task failed", task=name, error=type(error).__name__, detail=str(error)[:200])
         else:
             return
-        await asyncio.sleep(RESTART_SECONDS)
+        await asyncio.sleep(RESTART_DELAY_SECONDS)

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from strongroom_node.core.mounts import Mount, MountTable, default_mounts, new_accessor
-from strongroom_node.core.settings import Settings
+from strongroom_node.core.mounts import Mount, MountTable, build_default_mounts, generate_accessor
+from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.version import VAULT_VERSION, read_build_version
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
@@ -12,14 +12,14 @@ PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.{read_build_version().replace('+'
 """The version in API responses. The Terraform provider assumes Enterprise if the text after `+` contains `ent`."""
 
 
-async def found(mounts: MountTable, settings: Settings, cluster_name: str, now: float) -> bool:
+async def write_initial_records(mounts: MountTable, settings: ClusterSettings, cluster_name: str, now: float) -> bool:
     """Write the cluster's name, ID, default mounts and version entry if missing. Return whether it is new."""
     is_new = not settings.read("cluster").get("id")
     if is_new:
         name = cluster_name or f"vault-cluster-{random_bytes(4).hex()}"
         await settings.write("cluster", {"name": name, "id": random_uuid()})
     known = mounts.all()
-    for mount in default_mounts(now):
+    for mount in build_default_mounts(now):
         if mount.path not in known:
             await mounts.add(mount)
     history = settings.read("versions")
@@ -31,14 +31,14 @@ async def found(mounts: MountTable, settings: Settings, cluster_name: str, now: 
     return is_new
 
 
-def development_secrets(now: float, version: str) -> Mount:
+def build_development_mount(now: float, version: str) -> Mount:
     """Return the `secret/` mount of a development server."""
     return msgspec.convert(
         {
             "uuid": random_uuid(),
             "path": "secret/",
             "type": "kv",
-            "accessor": new_accessor("kv"),
+            "accessor": generate_accessor("kv"),
             "description": "key/value secret storage",
             "options": {"version": version},
             "created": now,

@@ -11,26 +11,26 @@ from typing import Final
 import msgspec
 
 from strongroom_node.core.router import Route, Router
-from strongroom_node.expiration.reachability import Reach
+from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.errors import StorageError
 
-WAITING_MAX: Final = 256
+QUEUED_MAX: Final = 256
 """Maximum requests queued for one system. A database creates hundreds of accounts a second, so none waits long."""
 
 SLOW_SECONDS: Final = 1.0
 """A response that takes longer marks a system as "slow". Most changes take a few milliseconds."""
 
-TRY_SECONDS: Final = 10.0
+PROBE_TIMEOUT_SECONDS: Final = 10.0
 """How long other requests are rejected while one request probes an unreachable system."""
 
 ERROR_CHARACTERS_MAX: Final = 512
 _MILLISECONDS: Final = 1000.0
 
 
-class OutsideSystem:
+class ExternalSystem:
     """The implementation of `sdk.connections.Connection`. `state` is "unused", "ok", "slow", "refused" or "away".
 
     `since` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
@@ -41,25 +41,25 @@ class OutsideSystem:
         self.requests_waiting = 0
         self._shown = f'{mount.type} "{name or mount.path}"'
         self._labels = {"connection": name, "mount": mount.path}
-        self._reach = Reach()
+        self._reach = Reachability()
         self._metrics = metrics
         self._now = now
 
     @property
-    def next_try(self) -> float | None:
+    def next_probe_time(self) -> float | None:
         """Return the time of the next probe in Unix seconds, or None if all requests are allowed."""
-        return self._reach.probe_at if self._reach.is_away else None
+        return self._reach.probe_at if self._reach.is_unreachable else None
 
     def require(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""
-        if not self._reach.is_away:
+        if not self._reach.is_unreachable:
             return
         now = self._now()
         seconds = self._reach.probe_at - now
         if seconds > 0:
             self._count_rejection()
             raise SystemUnreachable(f"{self._shown} cannot be reached ({self.error}), next try in {seconds:.0f} s")
-        self._reach.probe_at = now + TRY_SECONDS
+        self._reach.probe_at = now + PROBE_TIMEOUT_SECONDS
 
     def retry(self) -> None:
         """Let the next request probe the system, because an operator may have fixed the problem."""
@@ -68,9 +68,9 @@ class OutsideSystem:
     @contextmanager
     def waiting(self) -> Iterator[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
-        if self.requests_waiting >= WAITING_MAX:
+        if self.requests_waiting >= QUEUED_MAX:
             self._count_rejection()
-            raise Unavailable(f"{self._shown} has too much to do: {WAITING_MAX} requests wait for it")
+            raise Unavailable(f"{self._shown} has too much to do: {QUEUED_MAX} requests wait for it")
         began = time.perf_counter()
         self.requests_waiting += 1
         try:
@@ -87,24 +87,24 @@ class OutsideSystem:
             yield
         except (OSError, SystemUnreachable) as error:
             reason = _describe_error(error)
-            self._reach.silent(self._now())
+            self._reach.record_unreachable(self._now())
             self._set_state("away", reason)
             raise SystemUnreachable(f"{self._shown} cannot be reached ({reason})") from None
         except SystemRejected as error:
-            self._answered("refused", _describe_error(error))
+            self._record_response("refused", _describe_error(error))
             raise
         except Exception:
-            self._answered("ok")
+            self._record_response("ok")
             raise
         else:
-            self._answered("slow" if _measure_elapsed_ms(began) > SLOW_SECONDS * _MILLISECONDS else "ok")
+            self._record_response("slow" if _measure_elapsed_ms(began) > SLOW_SECONDS * _MILLISECONDS else "ok")
         finally:
             self._metrics.summary("connections.change", operation=operation, **self._labels).observe(
                 _measure_elapsed_ms(began)
             )
 
-    def _answered(self, state: str, error: str = "") -> None:
-        self._reach.answered()
+    def _record_response(self, state: str, error: str = "") -> None:
+        self._reach.record_reachable()
         self._set_state(state, error)
 
     def _set_state(self, state: str, error: str) -> None:
@@ -117,41 +117,41 @@ class OutsideSystem:
 
 
 @dataclass(frozen=True, slots=True)
-class Configured:
+class ConfiguredSystem:
     """An external system that a mount is configured for."""
 
     mount: Mount
     name: str
-    system: OutsideSystem
+    system: ExternalSystem
 
 
-class Connections:
+class ExternalSystems:
     """All external systems, by mount and name. `now` returns Unix seconds."""
 
     def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
         self._metrics = metrics
         self._now = now
-        self._known: dict[tuple[str, str, str], OutsideSystem] = {}
+        self._known: dict[tuple[str, str, str], ExternalSystem] = {}
 
-    def of(self, mount: Mount, name: str) -> OutsideSystem:
+    def get_system(self, mount: Mount, name: str) -> ExternalSystem:
         """Return the health tracker of a mount's system, creating it on first use."""
         key = mount.accessor, mount.path, name
         found = self._known.get(key)
         if found is None:
-            found = self._known[key] = OutsideSystem(mount, name, self._metrics, self._now)
+            found = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now)
         return found
 
-    def configured(self, router: Router) -> list[Configured]:
+    def list_configured(self, router: Router) -> list[ConfiguredSystem]:
         """Return the systems that mounts are currently configured for, and discard the trackers of all others."""
         found = [
-            Configured(route.mount, name, self.of(route.mount, name))
-            for route in router.all()
+            ConfiguredSystem(route.mount, name, self.get_system(route.mount, name))
+            for route in router.iter_routes()
             for name in _list_system_names(route)
         ]
         self._known = {(each.mount.accessor, each.mount.path, each.name): each.system for each in found}
         return found
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Discard all trackers, because this node is no longer the active node."""
         self._known.clear()
 

@@ -10,22 +10,22 @@ import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.port import NodeStore
-from strongroom_node.audit.anchors import Told
-from strongroom_node.audit.manager import Auditing
+from strongroom_node.audit.anchors import ReportedLink
+from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core import status
-from strongroom_node.core.background import Background
-from strongroom_node.core.bootstrap import found
-from strongroom_node.core.ceremonies import Keeper
-from strongroom_node.core.cluster.interface import Alone, ClusterSide
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.bootstrap import write_initial_records
+from strongroom_node.core.ceremonies import SealManager
+from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.dispatcher import Traffic
-from strongroom_node.core.host import Host
-from strongroom_node.core.logins import Logins
-from strongroom_node.core.mount_manager import Moves
-from strongroom_node.core.parts import make_parts
-from strongroom_node.core.periodic import Periodic
+from strongroom_node.core.dispatcher import RequestDispatcher
+from strongroom_node.core.host import HostServices
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mount_manager import MountManager
+from strongroom_node.core.parts import build_components
+from strongroom_node.core.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
-from strongroom_node.core.settings import Settings
+from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
@@ -36,10 +36,10 @@ from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
-MAINTENANCE_SECONDS: Final = 60.0
+MAINTENANCE_INTERVAL_SECONDS: Final = 60.0
 """How often the barrier checks whether its key is due for rotation."""
 
-AUDIT: Final = {KIND: "audit"}
+AUDIT_MESSAGE_HEADER: Final = {KIND: "audit"}
 
 _log = structlog.get_logger("core")
 
@@ -57,8 +57,8 @@ class Core:
         config: CoreConfig,
         now: Callable[[], float] = time.time,
         old_seal: Seal | None = None,
-        host: Host | None = None,
-        make_side: Callable[["Core"], ClusterSide] = Alone,
+        host: HostServices | None = None,
+        make_side: Callable[["Core"], ClusterBackend] = StandaloneBackend,
     ) -> None:
         """Construct all components without reading or starting anything.
 
@@ -66,9 +66,9 @@ class Core:
         `make_side`.
         """
         self.store, self.config, self.now = store, config, now
-        self.host = host = host or Host()
-        settings = Settings(store.barrier)
-        self.auditing = Auditing(
+        self.host = host = host or HostServices()
+        settings = ClusterSettings(store.barrier)
+        self.auditing = AuditManager(
             store.barrier,
             config.folder,
             partial(settings.read, "audited-headers"),
@@ -76,34 +76,34 @@ class Core:
             now,
             host.audit_rules,
         )
-        self.parts = parts = make_parts(
+        self.parts = parts = build_components(
             store.barrier, config, settings, self.auditing.broker, host.metrics, host.buckets, self.require_active, now
         )
-        self.moves = Moves(parts)
-        self.logins = Logins(parts)
+        self.moves = MountManager(parts)
+        self.logins = LoginProcessor(parts)
         self.pipeline = Pipeline(parts, self.logins, self.require_active)
-        self.background = Background()  # runs while the node is unsealed
-        self.duties = Background()  # runs while this node is active
-        self.afterwards = Background()  # runs until the node stops
-        self.periodic = Periodic(parts.mounts, parts.router.of)
-        self.keeper = Keeper(
+        self.background = LoopSupervisor()  # runs while the node is unsealed
+        self.duties = LoopSupervisor()  # runs while this node is active
+        self.afterwards = LoopSupervisor()  # runs until the node stops
+        self.periodic = PeriodicRunner(parts.mounts, parts.router.get_route)
+        self.keeper = SealManager(
             store.barrier,
             seal,
             make_root_token=parts.tokens.create_root,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
-            discard_root_token=parts.tokens.discard,
+            discard_root_token=parts.tokens.revoke_by_value,
             before_init=self._before_init,
             succeed=self._renew_secrets,
-            facts=lambda: status.facts(parts, is_removed=self.cluster.is_removed),
+            facts=lambda: status.get_node_info(parts, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
         drill_cluster = self.cluster.drill_cluster
         self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
-        self.traffic = Traffic(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
-        self.activity = ActiveDuties(store.log, self._begin_duties, self._end_duties)
+        self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
+        self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
         store.log.after_apply(parts.watchers.notify_write)
 
@@ -113,7 +113,7 @@ class Core:
         """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
         self.auditing.open()
-        self.keeper.custody.check_kind()
+        self.keeper.custody.check_seal_type()
 
     async def auto_unseal(self) -> None:
         """Auto-unseal if the seal supports it, retrying in the background while the seal is unreachable.
@@ -134,7 +134,7 @@ class Core:
         """Stop background work, discard the keys and close the store."""
         if self.cluster.joining is not None:
             await self.cluster.joining.stop()
-        await self.keeper.stop_opening()  # otherwise an unseal could restart background work
+        await self.keeper.stop_auto_unseal()  # otherwise an unseal could restart background work
         await self.afterwards.stop()
         await self._stop_unsealed_work()
         await self.keeper.stop()
@@ -155,7 +155,7 @@ class Core:
         for name, loop in self.cluster.loops().items():
             self.background.start(name, loop)
         await self.activity.start()
-        self.auditing.begin()
+        self.auditing.start_delivery()
         self.background.start("watch", partial(self.parts.watchers.run, self._get_watch_state))
         for name, loop in self.host.companions.items():
             self.background.start(name, loop)
@@ -168,7 +168,7 @@ class Core:
     async def _stop_unsealed_work(self) -> None:
         """Leave the cluster, and stop all work that needs an unsealed barrier."""
         await self._stop_drill()
-        await self.auditing.seal()
+        await self.auditing.prepare_for_seal()
         await self.background.stop()
         await self.activity.stop()
         await self.cluster.leave()
@@ -180,47 +180,51 @@ class Core:
 
     # --- active
 
-    async def _begin_duties(self) -> None:
+    async def _start_duties(self) -> None:
         """Create any missing initial records, then start the work that only the active node does."""
         parts = self.parts
         await self.cluster.begin()
-        await parts.tokens.prepare()
-        await found(parts.mounts, parts.settings, self.config.cluster_name, self.now())
+        await parts.tokens.ensure_keys()
+        await write_initial_records(parts.mounts, parts.settings, self.config.cluster_name, self.now())
         await parts.policies.ensure_defaults()
         self.moves.warn_of_interrupted()
         self.active_since = self.now()
         self.duties.start("expiration", parts.expiration.run)
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
-        self.duties.start("seal", self.keeper.tend_when_elected)
+        self.duties.start("seal", self.keeper.maintain_seal_when_elected)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
         for name, loop in self.cluster.duties().items():
             self.duties.start(name, loop)
 
-    async def _end_duties(self) -> None:
+    async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.parts.watchers.end_all(DEPOSED)
         await self.duties.stop()
-        self.parts.router.forget()
-        self.parts.connections.forget()
+        self.parts.router.close_engines()
+        self.parts.connections.clear()
 
     async def _maintain_keyring(self) -> None:
         while True:
             await self.parts.barrier.keyring.maintain()
-            await asyncio.sleep(MAINTENANCE_SECONDS)
+            await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
     async def _renew_secrets(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Return the records that replace, along with the root key, every secret that a former member could know."""
-        return {**self.parts.tokens.renewed(), **self.parts.wrapping.renewed(), **await self.cluster.renewed(root_key)}
+        return {
+            **self.parts.tokens.build_rotation_records(),
+            **self.parts.wrapping.build_rotation_records(),
+            **await self.cluster.renewed(root_key),
+        }
 
-    async def _send_audit_links(self, links: list[Told]) -> None:
+    async def _send_audit_links(self, links: list[ReportedLink]) -> None:
         """Send this node's audit chain links to the active node, which stores them as anchors."""
         gateway = self.cluster.gateway
         if gateway is None or self.is_active:
-            await self.auditing.anchors.note(self.cluster.node_id, links)
+            await self.auditing.anchors.store_links(self.cluster.node_id, links)
         else:
-            await gateway.send(AUDIT, msgpack.encode(links))
+            await gateway.send(AUDIT_MESSAGE_HEADER, msgpack.encode(links))
 
     # --- cluster events
 
@@ -235,12 +239,12 @@ class Core:
     def replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self.parts.watchers.end_all(RESTORED)
-        self.parts.router.forget()
+        self.parts.router.close_engines()
         self.activity.renew()
 
     async def _seal_and_auto_unseal(self) -> None:
         try:
-            await self.keeper.lock_out()
+            await self.keeper.seal_after_key_change()
         except (SealConfigInvalid, UnwrapFailed, StoreCorrupt) as error:
             _log.error("node stays sealed", reason=str(error))
 
@@ -260,7 +264,7 @@ class Core:
 
     def health(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""
-        return status.health(
+        return status.build_health_status(
             self.parts,
             self.auditing,
             is_initialized=self.keeper.is_initialized,

@@ -1,25 +1,25 @@
 """Setup of a development server, which keeps its data only in memory."""
 
-from strongroom_node.core.bootstrap import development_secrets
-from strongroom_node.core.ceremonies import Keeper
+from strongroom_node.core.bootstrap import build_development_mount
+from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 
 
-async def make_development(keeper: Keeper, parts: Parts) -> str:
+async def set_up_development(keeper: SealManager, parts: Components) -> str:
     """Initialize with one key share, unseal, create the configured root token and mount KV at `secret/`.
 
     Returns the key share in base64.
     """
     if keeper.has_recovery_keys:
-        made = await keeper.init(InitBody(recovery_shares=1, recovery_threshold=1))
+        made = await keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
     else:
-        made = await keeper.init(InitBody(secret_shares=1, secret_threshold=1))
+        made = await keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
     share: str = (made["keys_base64"] or made["recovery_keys_base64"])[0]
     await keeper.unseal(UnsealBody(key=share))
-    await parts.tokens.discard(made["root_token"])
+    await parts.tokens.revoke_by_value(made["root_token"])
     await parts.tokens.create_root(
         token_id=parts.config.dev_root_token, path="auth/token/create", display_name="token", leased=True
     )
-    await parts.mounts.add(development_secrets(parts.now(), parts.config.dev_kv_version))
+    await parts.mounts.add(build_development_mount(parts.now(), parts.config.dev_kv_version))
     return share

@@ -9,7 +9,7 @@ import structlog
 from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.ha.gateway import Gateway, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Request
@@ -20,7 +20,7 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("http")
 
 
-class Traffic:
+class RequestDispatcher:
     """The entry point for requests from clients and from other nodes.
 
     `run` is the pipeline. `gateway` selects the node that handles a request, and is None for a standalone node.
@@ -29,7 +29,7 @@ class Traffic:
 
     def __init__(
         self,
-        parts: Parts,
+        parts: Components,
         log: OrderedLog,
         run: RequestRunner,
         gateway: Gateway | None,
@@ -54,7 +54,7 @@ class Traffic:
             raise ForwardRejected("this node has no cluster")
         return await self._track_request(request, self._gateway.handle_forwarded)
 
-    def in_flight(self) -> dict[str, Any]:
+    def list_in_flight(self) -> dict[str, Any]:
         """Return the in-flight requests by ID."""
         return {
             request_id: {

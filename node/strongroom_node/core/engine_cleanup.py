@@ -8,13 +8,13 @@ import structlog
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.running import BackgroundTasks
 
-CLOSE_SECONDS_MAX: Final = 5.0
+CLOSE_TIMEOUT_SECONDS: Final = 5.0
 """The timeout for closing one engine. Sealing waits for it, so it equals the requests' grace period at shutdown."""
 
 _log = structlog.get_logger("core")
 
 
-def close(engine: Engine, path: str, closing: BackgroundTasks) -> None:
+def close_in_background(engine: Engine, path: str, closing: BackgroundTasks) -> None:
     """Start closing the engine of the mount at `path`. Engines that do not override `close` need no task."""
     if type(engine).close is not Engine.close:
         closing.begin(f"close {path}", _close_engine(engine, path))
@@ -22,7 +22,7 @@ def close(engine: Engine, path: str, closing: BackgroundTasks) -> None:
 
 async def _close_engine(engine: Engine, path: str) -> None:
     try:
-        async with asyncio.timeout(CLOSE_SECONDS_MAX):
+        async with asyncio.timeout(CLOSE_TIMEOUT_SECONDS):
             await engine.close()
     except TimeoutError:
         _log.warning("engine not closed in time", path=path)

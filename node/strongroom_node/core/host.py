@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from strongroom_node.audit.manager import Rules
-from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.audit.manager import DeviceRestrictions
+from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.response import ChunkedBody
 from strongroom_node.telemetry.metrics import Metrics
@@ -24,13 +24,13 @@ def _ignore_log_level(_level: str, _name: str) -> None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Host:
+class HostServices:
     """The process services passed to a core. The defaults suit a core without a server, as in tests."""
 
     metrics: Metrics = field(default_factory=Metrics)
-    buckets: Buckets = field(default_factory=Buckets)
+    buckets: RateLimitBuckets = field(default_factory=RateLimitBuckets)
     """Rate limit counters, shared by all processes of the node."""
-    audit_rules: Rules = field(default_factory=Rules)
+    audit_rules: DeviceRestrictions = field(default_factory=DeviceRestrictions)
     companions: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""
     in_flight: Callable[[], dict[str, Any]] = dict

@@ -36,7 +36,7 @@ class LeasedSecrets:
         await secret.revoke_together(route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases])
         return True
 
-    def drop(self, tx: Transaction, leases: Sequence[Lease]) -> None:
+    def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
         found = self._find_secret_type(leases[0])
         if found is not None and found[1].drop is not None:
@@ -62,12 +62,12 @@ class LeasedSecrets:
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
         """Run an engine's task and return its next due time, or None. Raises SystemUnreachable for a tainted mount."""
-        mount = self._mounts.by_accessor(accessor)
+        mount = self._mounts.get_by_accessor(accessor)
         if mount is None:
             return None
         if mount.tainted:
             raise SystemUnreachable("the mount is being disabled or moved")  # causes an early retry
-        route = self._router.of(mount)
+        route = self._router.get_route(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)
         if task is None:
             raise Internal(f'the engine at "{mount.path}" does not know tasks of type "{kind}"')
@@ -75,11 +75,11 @@ class LeasedSecrets:
 
     def _find_secret_type(self, lease: Lease) -> tuple[Route, SecretType] | None:
         """Return the route and secret type of a lease, or None if its mount no longer exists."""
-        mount = self._mounts.by_accessor(lease.mount_accessor)
+        mount = self._mounts.get_by_accessor(lease.mount_accessor)
         if mount is None:
             return None
-        route = self._router.of(mount)
-        secret = route.secret_type(lease.kind)
+        route = self._router.get_route(mount)
+        secret = route.get_secret_type(lease.kind)
         if secret is None:
             # The secret may still be valid, so it must not be reported as revoked.
             raise Internal(f'the engine at "{mount.path}" does not know secrets of type "{lease.kind}"')

@@ -5,13 +5,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.core.router import Route
-from strongroom_node.identity.mfa.factors import Factors, from_headers
-from strongroom_node.identity.mfa.gate import Gate, Person, demanded
+from strongroom_node.identity.mfa.factors import Factors, parse_headers
+from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
-from strongroom_node.identity.mfa.services.service import Outside
+from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.sdk.cidr import parse_cidrs
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, require_unchanged
@@ -19,24 +19,24 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Auth, Response
 from strongroom_node.tokens import responses
-from strongroom_node.tokens.login import Place, draft
+from strongroom_node.tokens.login import LoginContext, draft_login_token
 
-SECOND_FACTOR_NEEDED: Final = (
+MFA_REQUIRED: Final = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending "
     "another request to mfa/validate endpoint."
 )
 _HEADER: Final = "X-Vault-MFA"
 
 
-class Logins:
+class LoginProcessor:
     """Completes logins in this order: entity lookup, MFA, identity policies, mount limits, token creation."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Components) -> None:
         self._parts = parts
-        self.gate = Gate(parts.identity.mfa, Outside(now=parts.now))
+        self.gate = MFAValidator(parts.identity.mfa, ServiceEnvironment(now=parts.now))
         self._pending = PendingLogins(parts.identity.mfa)
 
-    async def finish(self, request: Request, route: Route, response: Response) -> None:
+    async def complete_login(self, request: Request, route: Route, response: Response) -> None:
         """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
 
         Raises PermissionDenied if the entity is disabled, or if the MFA credential in the request's header is wrong.
@@ -52,7 +52,7 @@ class Logins:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = _parse_mfa_headers(request) if enforcements else {}
         if enforcements and not factors:
-            made = await self._pending.keep(
+            made = await self._pending.store(
                 login,
                 entity_id,
                 path=request.path,
@@ -60,9 +60,9 @@ class Logins:
                 address=request.remote_address,
                 changes=changes,
             )
-            needed = {"mfa_request_id": made, "mfa_constraints": self.gate.requirement(enforcements)}
+            needed = {"mfa_request_id": made, "mfa_constraints": self.gate.describe_requirement(enforcements)}
             response.auth = Auth(mfa_requirement=needed)
-            response.warn(SECOND_FACTOR_NEEDED)
+            response.warn(MFA_REQUIRED)
             return
         if enforcements:
             try:
@@ -70,16 +70,16 @@ class Logins:
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
             require_unchanged(changes, self._get_record_indexes(mount, changes))
-        await self._issue(login, entity_id, mount, request.path, response)
+        await self._issue_token(login, entity_id, mount, request.path, response)
 
-    async def resume(self, login_id: str, factors: Factors) -> Response:
+    async def resume_after_mfa(self, login_id: str, factors: Factors) -> Response:
         """Validate the MFA credentials of a pending login and issue its token.
 
         Raises BadRequest if no such login is pending or its user or role has changed, and PermissionDenied with the
         reasons if a credential is wrong.
         """
         parts, pending = self._parts, self._pending.get(login_id)
-        mount = None if pending is None else parts.mounts.by_accessor(pending.accessor)
+        mount = None if pending is None else parts.mounts.get_by_accessor(pending.accessor)
         if pending is None or mount is None:
             raise BadRequest("invalid request ID")
         entity_id = pending.entity_id
@@ -90,7 +90,7 @@ class Logins:
             raise PermissionDenied
         require_unchanged(pending.changes, self._get_record_indexes(mount, pending.changes))
         response = Response()
-        await self._issue(pending.login, entity_id, mount, pending.path, response)
+        await self._issue_token(pending.login, entity_id, mount, pending.path, response)
         return response
 
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
@@ -106,8 +106,10 @@ class Logins:
         if not login.alias:
             return ""
         identity = self._parts.identity
-        existing = (name for name in login.equivalent_aliases if identity.by_alias(route.mount.accessor, name))
-        entity_id = await identity.ensure_login(
+        existing = (
+            name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
+        )
+        entity_id = await identity.ensure_entity(
             route.mount,
             next(existing, login.alias),
             login.alias_metadata,
@@ -122,31 +124,31 @@ class Logins:
 
     def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
         identity = self._parts.identity
-        enforcements = identity.mfa.enforcements()
+        enforcements = identity.mfa.list_enforcements()
         if not enforcements:
             return []
-        entity = identity.entity(entity_id)
+        entity = identity.get_entity(entity_id)
         if entity is None:
-            return demanded(enforcements, mount, ())
-        direct, inherited = identity.group_ids(entity.id)
-        return demanded(enforcements, mount, (entity.id, *entity.merged, *direct, *inherited))
+            return match_enforcements(enforcements, mount, ())
+        direct, inherited = identity.list_group_ids(entity.id)
+        return match_enforcements(enforcements, mount, (entity.id, *entity.merged, *direct, *inherited))
 
     async def _require_mfa(
         self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
     ) -> None:
-        context = self._parts.identity.template_context(entity_id)
+        context = self._parts.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
-        await self.gate.require(enforcements, Person(context, address), factors)
+        await self.gate.validate(enforcements, LoginUser(context, address), factors)
 
-    async def _issue(self, login: Login, entity_id: str, mount: Mount, path: str, response: Response) -> None:
+    async def _issue_token(self, login: Login, entity_id: str, mount: Mount, path: str, response: Response) -> None:
         parts = self._parts
-        identity_policies = parts.identity.policies_for(entity_id) if entity_id else ()
+        identity_policies = parts.identity.get_policies(entity_id) if entity_id else ()
         mount = parts.mounts.require_live(mount, path)
-        place = Place(path, mount.config.token_type, parts.mounts.limits(mount))
-        decided = draft(login, entity_id, identity_policies, place, parts.now())
+        place = LoginContext(path, mount.config.token_type, parts.mounts.get_ttl_limits(mount))
+        decided = draft_login_token(login, entity_id, identity_policies, place, parts.now())
         token, entry = await parts.tokens.create(decided.entry)
-        response.auth = responses.auth(entry, token, identity_policies)
+        response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(decided.warnings)
 
 
@@ -168,4 +170,4 @@ def _bind_login(login: Login, mount: Mount, address: str) -> Login:
 def _parse_mfa_headers(request: Request) -> Factors:
     headers: Any = request.headers
     values = headers.getall(_HEADER, []) if hasattr(headers, "getall") else [headers.get(_HEADER, "")]
-    return from_headers(values)
+    return parse_headers(values)

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX
@@ -18,10 +18,10 @@ STATUSES_MAX = 100
 _log = structlog.get_logger("core")
 
 
-class Moves:
+class MountManager:
     """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Components) -> None:
         self._parts = parts
         self._statuses: OrderedDict[str, dict[str, Any]] = OrderedDict()
 
@@ -41,8 +41,8 @@ class Moves:
         tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
         if mount.is_auth:
-            await parts.identity.forget_mount(mount.accessor)
-            parts.lockout.forget_mount(mount.accessor)
+            await parts.identity.delete_mount_aliases(mount.accessor)
+            parts.lockout.delete_for_mount(mount.accessor)
         view = parts.barrier.view(mount.storage_prefix)
         gone = False
         while not gone:
@@ -98,7 +98,7 @@ class Moves:
         while len(self._statuses) > STATUSES_MAX:
             self._statuses.popitem(last=False)
 
-    def status(self, migration: str) -> dict[str, Any] | None:
+    def get_move_status(self, migration: str) -> dict[str, Any] | None:
         """Return the status of a move, or None if it is unknown."""
         info = self._statuses.get(migration)
         return None if info is None else {"migration_id": migration, "migration_info": info}

@@ -6,28 +6,28 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount, MountConfig
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import Known
 
-PROTECTED = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
+PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
 
 _FOLDERS = ("mounts/", "auth/")
 
 
-def new_accessor(kind: str) -> str:
+def generate_accessor(kind: str) -> str:
     """Generate a mount accessor in Vault's format: `kv_1a2b3c4d`."""
     return f"{kind}_{random_bytes(4).hex()}"
 
 
-def default_mounts(now: float) -> list[Mount]:
+def build_default_mounts(now: float) -> list[Mount]:
     """Return the mounts of a new cluster."""
 
     def make(path: str, kind: str, description: str, **more: object) -> Mount:
-        accessor = new_accessor(f"auth_{kind}" if more.get("is_auth") else kind)
+        accessor = generate_accessor(f"auth_{kind}" if more.get("is_auth") else kind)
         values = {"uuid": random_uuid(), "path": path, "type": kind, "accessor": accessor}
         return msgspec.convert({**values, "description": description, "created": now, **more}, Mount)
 
@@ -49,7 +49,7 @@ class MountTable:
     `limits_usual` are the server's default lease limits, which a mount may override.
     """
 
-    def __init__(self, barrier: Barrier, limits_usual: Limits) -> None:
+    def __init__(self, barrier: Barrier, limits_usual: TTLLimits) -> None:
         """Create the table without reading anything, because the barrier may be sealed."""
         self._barrier = barrier
         self._view = barrier.view("core/")
@@ -79,7 +79,7 @@ class MountTable:
         """Return the mount at exactly this path, or None."""
         return self.all().get(path)
 
-    def by_accessor(self, accessor: str) -> Mount | None:
+    def get_by_accessor(self, accessor: str) -> Mount | None:
         """Return the mount with this accessor, or None."""
         return next((mount for mount in self.all().values() if mount.accessor == accessor), None)
 
@@ -89,15 +89,15 @@ class MountTable:
         Call this again before issuing anything that disabling the mount must revoke: the request may have waited a long
         time since it was routed.
         """
-        now = self.by_accessor(mount.accessor)
+        now = self.get_by_accessor(mount.accessor)
         if now is None or now.tainted:
-            raise no_route(path)
+            raise build_no_route_error(path)
         return now
 
-    def limits(self, mount: Mount) -> Limits:
+    def get_ttl_limits(self, mount: Mount) -> TTLLimits:
         """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""
         usual = self.limits_usual
-        return Limits(mount.config.default_lease_ttl or usual.default, mount.config.max_lease_ttl or usual.max)
+        return TTLLimits(mount.config.default_lease_ttl or usual.default, mount.config.max_lease_ttl or usual.max)
 
     async def add(self, mount: Mount) -> None:
         """Add a mount to the table. Raises BadRequest if its path is in use."""
@@ -143,7 +143,7 @@ def _require_free_path(path: str, paths: Iterable[str]) -> None:
             raise BadRequest(f"path is already in use at {taken.removeprefix('auth/')}")
 
 
-def no_route(path: str) -> NotFound:
+def build_no_route_error(path: str) -> NotFound:
     """Return the error for a path that no mount serves."""
     return NotFound(f'no handler for route "{path}". route entry not found.')
 
@@ -156,7 +156,7 @@ def _decode_mount(value: bytes) -> Mount:
     return msgspec.msgpack.decode(value, type=Mount)
 
 
-def mount_path(path: str, *, is_auth: bool = False) -> str:
+def normalize_mount_path(path: str, *, is_auth: bool = False) -> str:
     """Normalize a mount path: no repeated slashes, a trailing slash, and the prefix `auth/` for auth methods.
 
     Raises BadRequest for empty, padded or relative paths.
@@ -170,11 +170,11 @@ def mount_path(path: str, *, is_auth: bool = False) -> str:
 
 
 __all__ = [
-    "PROTECTED",
+    "PROTECTED_PATHS",
     "Mount",
     "MountConfig",
     "MountTable",
-    "default_mounts",
-    "mount_path",
-    "no_route",
+    "build_default_mounts",
+    "build_no_route_error",
+    "normalize_mount_path",
 ]

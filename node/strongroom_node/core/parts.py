@@ -5,63 +5,63 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from strongroom_node.audit.broker import AuditBroker
-from strongroom_node.core.acl_resolver import Rights
+from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.connections import Connections
+from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.plugins import Plugins
+from strongroom_node.core.plugins import PluginCatalog
 from strongroom_node.core.router import Router
-from strongroom_node.core.settings import Settings
+from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.system_view import EngineServices
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, Blocking
-from strongroom_node.core.token_support import Support, token_type
-from strongroom_node.core.wrapping import Wrapping
+from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
+from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import identity_type
 from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.intents import Intents
+from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.expiration.tasks import TaskRunner, Tasks
+from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
-from strongroom_node.identity.lockout import Lockout
+from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
-from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
-    """All components that the pipeline's steps use, as assembled by `make_parts`."""
+class Components:
+    """All components that the pipeline's steps use, as assembled by `build_components`."""
 
     config: CoreConfig
     now: Callable[[], float]
     barrier: Barrier
     metrics: Metrics
     audit: AuditBroker
-    settings: Settings
+    settings: ClusterSettings
     mounts: MountTable
-    plugins: Plugins
+    plugins: PluginCatalog
     router: Router
     policies: PolicyStore
     identity: IdentityStore
-    rights: Rights
-    lockout: Lockout
+    rights: ACLResolver
+    lockout: UserLockout
     tokens: TokenStore
     secrets: LeasedSecrets
     leases: LeaseStore
     expiration: ExpirationWorker
-    connections: Connections
-    wrapping: Wrapping
+    connections: ExternalSystems
+    wrapping: ResponseWrapper
     quotas: QuotaStore
-    engine_work: Blocking
-    long_work: Blocking
-    login_work: Blocking
+    engine_work: ThreadPool
+    long_work: ThreadPool
+    login_work: ThreadPool
     watchers: WatchRegistry
 
     def close(self) -> None:
@@ -71,38 +71,40 @@ class Parts:
         self.login_work.stop()
 
 
-def make_parts(
+def build_components(
     barrier: Barrier,
     config: CoreConfig,
-    settings: Settings,
+    settings: ClusterSettings,
     audit: AuditBroker,
     metrics: Metrics,
-    buckets: Buckets,
+    buckets: RateLimitBuckets,
     require_active: Callable[[], Awaitable[None]],
     now: Callable[[], float] = time.time,
-) -> Parts:
+) -> Components:
     """Construct all components without reading or starting anything.
 
     `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
     confirmed as the active node.
     """
-    mounts = MountTable(barrier, Limits(config.default_lease_ttl, config.max_lease_ttl))
+    mounts = MountTable(barrier, TTLLimits(config.default_lease_ttl, config.max_lease_ttl))
     policies = PolicyStore(barrier, now)
     identity = IdentityStore(barrier, now)
     index = LeaseIndex(barrier)
     tokens = TokenStore(barrier, index, now)
-    tasks = Tasks(index)
-    intents = Intents(barrier, index, tokens, now, require_active)
+    tasks = TaskStore(index)
+    intents = IntentStore(barrier, index, tokens, now, require_active)
     services = _make_services(config, metrics, mounts, policies, identity, intents, tasks, now)
-    plugins = Plugins(barrier, services)
-    router = Router(mounts, plugins.make)
-    rights = Rights(policies, identity)
+    plugins = PluginCatalog(barrier, services)
+    router = Router(mounts, plugins.create_engine)
+    rights = ACLResolver(policies, identity)
     secrets = LeasedSecrets(mounts, router)
     leases = LeaseStore(barrier, index, tokens, now, secrets)
     expiration = ExpirationWorker(leases, tokens, index, TaskRunner(tasks, secrets.run_task, now), now)
-    plugins.provide(token_type(tokens, Support(mounts, router, policies, identity, rights, expiration)))
-    plugins.provide(identity_type(identity, mounts.by_accessor, lambda: plugins.names("auth")))
-    return Parts(
+    plugins.register(
+        declare_token_type(tokens, CoreTokenSupport(mounts, router, policies, identity, rights, expiration))
+    )
+    plugins.register(identity_type(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
+    return Components(
         config=config,
         now=now,
         barrier=barrier,
@@ -115,13 +117,13 @@ def make_parts(
         policies=policies,
         identity=identity,
         rights=rights,
-        lockout=Lockout(now, config.user_lockout),
+        lockout=UserLockout(now, config.user_lockout),
         tokens=tokens,
         secrets=secrets,
         leases=leases,
         expiration=expiration,
         connections=services.connections,
-        wrapping=Wrapping(barrier, tokens, now, api_address=lambda: config.api_addr),
+        wrapping=ResponseWrapper(barrier, tokens, now, api_address=lambda: config.api_addr),
         quotas=QuotaStore(barrier, now, buckets),
         engine_work=services.engine_work,
         long_work=services.long_work,
@@ -136,8 +138,8 @@ def _make_services(
     mounts: MountTable,
     policies: PolicyStore,
     identity: IdentityStore,
-    intents: Intents,
-    tasks: Tasks,
+    intents: IntentStore,
+    tasks: TaskStore,
     now: Callable[[], float],
 ) -> EngineServices:
     """Construct the services that engines may use."""
@@ -146,11 +148,11 @@ def _make_services(
         mounts=mounts,
         policies=policies,
         identity=identity,
-        engine_work=Blocking("engine", ENGINE_THREADS),
-        long_work=Blocking("long", ENGINE_THREADS),
-        login_work=Blocking("login", LOGIN_THREADS, lambda: metrics.answered),
+        engine_work=ThreadPool("engine", ENGINE_THREADS),
+        long_work=ThreadPool("long", ENGINE_THREADS),
+        login_work=ThreadPool("login", LOGIN_THREADS, lambda: metrics.answered),
         api_address=config.api_addr.rstrip("/"),
         intents=intents,
         tasks=tasks,
-        connections=Connections(metrics, now),
+        connections=ExternalSystems(metrics, now),
     )

@@ -14,16 +14,16 @@ from strongroom_node.sdk.mount import Mount
 PERIOD_SECONDS: Final = 60.0
 """Vault's interval, which bounds the precision of periodic work. A mount with nothing due costs one seek."""
 
-MOUNT_SECONDS_MAX: Final = 30.0
+HOOK_TIMEOUT_SECONDS: Final = 30.0
 """The timeout for one mount. A mount with more work continues in the next round."""
 
-PATIENCE_SECONDS: Final = 0.1
+HOOK_WAIT_SECONDS: Final = 0.1
 """After this time, the next mount starts concurrently. Most mounts finish sooner, and so run sequentially."""
 
 _log = structlog.get_logger("core")
 
 
-class Periodic:
+class PeriodicRunner:
     """Runs the `periodic` hook of each mount that declares one. A slow mount does not block the others."""
 
     def __init__(self, mounts: MountTable, route_of: Callable[[Mount], Route]) -> None:
@@ -36,23 +36,23 @@ class Periodic:
         while True:
             await asyncio.sleep(max(0.0, began + PERIOD_SECONDS - time.monotonic()))
             began = time.monotonic()
-            await self.sweep()
+            await self.run_hooks()
 
-    async def sweep(self) -> None:
+    async def run_hooks(self) -> None:
         """Run the hook of every untainted mount once."""
         async with asyncio.TaskGroup() as visits:
             for path in list(self._mounts.all()):
                 mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
                     visit = visits.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
-                    await asyncio.wait([visit], timeout=PATIENCE_SECONDS)
+                    await asyncio.wait([visit], timeout=HOOK_WAIT_SECONDS)
 
     async def _run_mount_hook(self, mount: Mount) -> None:
         try:
             route = self._route_of(mount)
             if route.type.periodic is None:
                 return
-            async with asyncio.timeout(MOUNT_SECONDS_MAX):
+            async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
                 await route.type.periodic(route.engine)
         except TimeoutError:
             _log.warning("periodic work not finished, goes on in the next round", path=mount.path)

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
-from strongroom_node.core.logins import Logins
-from strongroom_node.core.mounts import no_route
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts import build_no_route_error
+from strongroom_node.core.parts import Components
 from strongroom_node.core.router import Route, trim_trailing_slash
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
@@ -31,7 +31,7 @@ from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
 from strongroom_node.tokens.record import LAST_USE
 
-_ANSWERING = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
+_READ_OPERATIONS = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
 _HELP, _HEAD, _UPDATE, _ACTIVE = (
     Operation.HELP,
     Operation.HEAD,
@@ -48,7 +48,9 @@ class Pipeline:
     `require_active` raises NotActive unless this node is confirmed as the active node.
     """
 
-    def __init__(self, parts: Parts, logins: Logins, require_active: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, parts: Components, logins: LoginProcessor, require_active: Callable[[], Awaitable[None]]
+    ) -> None:
         self._parts = parts
         self._logins = logins
         self._require_active = require_active
@@ -73,7 +75,7 @@ class Pipeline:
         try:
             if request.path in parts.wrapping.PATHS:
                 await _read_body(request)
-                parts.wrapping.precheck(request)
+                parts.wrapping.require_wrapping_token(request)
             self._authenticate(request)
             if request.unread is not None:
                 await _read_body(request)
@@ -85,19 +87,19 @@ class Pipeline:
                     await self._count_use(request)
             parts.quotas.check(request, route)
             if parts.audit.is_enabled:
-                await parts.audit.request(request, acts=_has_side_effects(request, route))
-            response = await self._engine(request, route)
+                await parts.audit.audit_request(request, acts=_has_side_effects(request, route))
+            response = await self._call_engine(request, route)
             if response is not None and route is not None and _is_unfinished(request, response):
                 response = await self._finish(request, route, response)
         except BaseException as error:  # includes cancellation: earlier effects may persist
-            if parts.audit.concerns(request):
-                await parts.audit.response(request, None, error)
+            if parts.audit.must_audit_response(request):
+                await parts.audit.audit_response(request, None, error)
             raise
         finally:
             if request.auth is not None and request.auth.num_uses == LAST_USE:
-                await parts.tokens.used_up(request.auth)
-        if parts.audit.concerns(request):
-            await parts.audit.response(request, response, None)
+                await parts.tokens.revoke_after_last_use(request.auth)
+        if parts.audit.must_audit_response(request):
+            await parts.audit.audit_response(request, response, None)
         return response
 
     # --- route: find the declaration, so that later steps know what the path requires ----------------
@@ -150,13 +152,13 @@ class Pipeline:
                 request.auth = None
                 return
             raise PermissionDenied
-        request.identity_policies = self._parts.identity.policies_for(entry.entity_id)
+        request.identity_policies = self._parts.identity.get_policies(entry.entity_id)
 
     async def _count_use(self, request: Request) -> None:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
-            request.auth = await self._parts.tokens.use(request.auth)
+            request.auth = await self._parts.tokens.consume_use(request.auth)
 
     def _create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""
@@ -178,11 +180,11 @@ class Pipeline:
             raise PermissionDenied
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
-            acl, path = self._parts.rights.of(entry, request.identity_policies, at_once=False), request.path
+            acl, path = self._parts.rights.get_acl(entry, request.identity_policies, at_once=False), request.path
         except PolicyNotCompiled:
-            acl, path = await self._parts.rights.read(entry, request.identity_policies), request.path
+            acl, path = await self._parts.rights.load_acl(entry, request.identity_policies), request.path
         if route is not None and declaration is not None and id(declaration) in route.names:
-            spelling = route.spelling(declaration)
+            spelling = route.find_spelling(declaration)
             if spelling is not None:
                 acl, path = acl.with_spelling(spelling), spelling.one(path)
         decision: Decision = acl.check(
@@ -198,11 +200,11 @@ class Pipeline:
             if request.data.get("limit") in {None, "max"}:
                 request.data = {**request.data, "limit": decision.page_limit}
         if route is None:
-            raise no_route(request.path)
+            raise build_no_route_error(request.path)
 
     # --- engine --------------------------------------------------------------------------------------
 
-    async def _engine(self, request: Request, route: Route | None) -> Response | None:
+    async def _call_engine(self, request: Request, route: Route | None) -> Response | None:
         route = self._recheck_route(request, route)
         if request.operation is _HELP:
             return path_help(route.type, route.table, request)
@@ -214,9 +216,9 @@ class Pipeline:
             raise UnsupportedOperation(verbs=declaration.verbs)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
-        response = await self._run(handler, route, request)
+        response = await self._run_handler(handler, route, request)
         if response is None:
-            if request.operation in _ANSWERING:
+            if request.operation in _READ_OPERATIONS:
                 raise NotFound
         else:
             response.mount_type = route.mount.type
@@ -232,19 +234,19 @@ class Pipeline:
         Raises NotFound if the mount is gone, and BadRequest if its path table has changed.
         """
         if route is None or route.mount.tainted:
-            raise no_route(request.path)
-        if request.operation in _ANSWERING or not _has_side_effects(request, route):
+            raise build_no_route_error(request.path)
+        if request.operation in _READ_OPERATIONS or not _has_side_effects(request, route):
             return route
         now = self._parts.router.find(request.path)
         if now is route:
             return route
         if now is None or now.mount.tainted or now.mount.accessor != route.mount.accessor:
-            raise no_route(request.path)
+            raise build_no_route_error(request.path)
         if now.table is not route.table:
             raise BadRequest(f"the mount {now.mount.path} was changed meanwhile; look at it and try again")
         return now
 
-    async def _run(self, handler: Handler, route: Route, request: Request) -> Response | None:
+    async def _run_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
             await self._require_active()  # the handler may act without a write, which a standby would not reject
@@ -258,9 +260,9 @@ class Pipeline:
         try:
             response = await handler(route.engine, request)
         except CredentialsInvalid:
-            lockout.failed(route.mount, alias)
+            lockout.record_failure(route.mount, alias)
             raise
-        lockout.succeeded(route.mount, alias)
+        lockout.record_success(route.mount, alias)
         return response
 
     # --- token and wrap ------------------------------------------------------------------------------
@@ -270,7 +272,7 @@ class Pipeline:
         if not route.type.built_in_mount_only:
             _limit_headers(response, route.mount.config.allowed_response_headers)
         if response.login is not None:
-            await self._logins.finish(request, route, response)
+            await self._logins.complete_login(request, route, response)
         if response.secret is not None and not response.secret.lease_id:
             raise Internal("an engine made a secret without a lease")
         is_bare = response.raw is not None or response.stream is not None
@@ -328,7 +330,7 @@ def _has_side_effects(request: Request, route: Route | None) -> bool:
     Reads that change something are declared with `Where.ACTIVE`.
     """
     declaration = request.declaration
-    if request.operation in _ANSWERING:
+    if request.operation in _READ_OPERATIONS:
         is_active = declaration is not None and declaration.where is _ACTIVE
         return is_active or (route is not None and bool(route.type.secrets))
     return declaration is None or declaration.where is not Where.ANY

@@ -15,10 +15,10 @@ _STORAGE = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
 """Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
 
 
-class Plugins:
+class PluginCatalog:
     """Resolves a mount's type and creates its engine.
 
-    `provide` adds types that the server constructs itself, because they need more access than the SDK offers.
+    `register` adds types that the server constructs itself, because they need more access than the SDK offers.
     """
 
     def __init__(self, barrier: Barrier, services: EngineServices) -> None:
@@ -31,11 +31,11 @@ class Plugins:
             for point in entry_points(group=group)
         }
 
-    def provide(self, kind: EngineType) -> None:
+    def register(self, kind: EngineType) -> None:
         """Register a type that the server constructs."""
         self._provided[kind.name, kind.is_auth] = kind
 
-    def find(self, name: str, *, is_auth: bool) -> EngineType:
+    def find_type(self, name: str, *, is_auth: bool) -> EngineType:
         """Return the type with this name. Raises BadRequest with Vault's message."""
         found = self._provided.get((name, is_auth))
         if found is not None:
@@ -46,29 +46,29 @@ class Plugins:
             return engine_registry.load(name)
         point = self._outside.get((name, is_auth))
         if point is None:
-            available = ", ".join(self.names("auth" if is_auth else "secret"))
+            available = ", ".join(self.list_names("auth" if is_auth else "secret"))
             raise BadRequest(f"plugin not found in the catalog: {name[:100]} (available: {available})")
         loaded: Any = point.load()
         if not isinstance(loaded, EngineType):
             raise BadRequest(f'nil backend of type "{name[:100]}" returned from factory')
         return loaded
 
-    def check(self, mount: Mount) -> None:
+    def check_mountable(self, mount: Mount) -> None:
         """Raise BadRequest if the type does not exist, is not mountable, or rejects the mount's options."""
-        kind = self.find(mount.type, is_auth=mount.is_auth)
+        kind = self.find_type(mount.type, is_auth=mount.is_auth)
         if kind.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
         if kind.prepare is not None:
             kind.prepare(mount)
 
-    def make(self, mount: Mount) -> tuple[EngineType, Engine]:
+    def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""
-        kind = self.find(mount.type, is_auth=mount.is_auth)
+        kind = self.find_type(mount.type, is_auth=mount.is_auth)
         view = self._barrier.view(_STORAGE.get(mount.type, mount.storage_prefix))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
         return kind, kind.make(context)
 
-    def names(self, kind: str) -> list[str]:
+    def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""
         if kind == "auth":
             outside = [name for name, is_auth in self._outside if is_auth]

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from strongroom_node.core.engine_cleanup import close
-from strongroom_node.core.mounts import MountTable, no_route
+from strongroom_node.core.engine_cleanup import close_in_background
+from strongroom_node.core.mounts import MountTable, build_no_route_error
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount
@@ -13,10 +13,10 @@ from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.spelling import Spelling
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.errors import StorageError
 
-MakeEngine = Callable[[Mount], tuple[EngineType, Engine]]
+EngineFactory = Callable[[Mount], tuple[EngineType, Engine]]
 
 _WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
 
@@ -43,7 +43,7 @@ class Route:
             relative = trim_trailing_slash(relative, operation)
         return self.table.match(relative, operation)
 
-    def one(self, path: str) -> str:
+    def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
         found = self.match(path[len(self.mount.path) :], Operation.HELP)
         named = None if found is None else self.names.get(id(found[0]))
@@ -51,12 +51,12 @@ class Route:
             return path
         return self.mount.path + named.written(named.read(found[1]))
 
-    def spelling(self, path: Path) -> Spelling | None:
+    def find_spelling(self, path: Path) -> Spelling | None:
         """Return where full paths that match `path` contain a name with several spellings, or None."""
         named = self.names.get(id(path))
         return None if named is None or self.engine.tells_case else named.spelling.below(self.mount.path)
 
-    def secret_type(self, kind: str) -> SecretType | None:
+    def get_secret_type(self, kind: str) -> SecretType | None:
         """Return the declared secret type with this name, or None."""
         return next((secret for secret in self.type.secrets if secret.name == kind), None)
 
@@ -68,7 +68,7 @@ class Router:
     recreated, which is safe because engines keep no essential state in memory.
     """
 
-    def __init__(self, mounts: MountTable, make: MakeEngine) -> None:
+    def __init__(self, mounts: MountTable, make: EngineFactory) -> None:
         """Create the router. Routes are built on first use."""
         self._mounts = mounts
         self._make = make
@@ -92,18 +92,18 @@ class Router:
             if route is not None:
                 return route
             if prefix in mounts:
-                return self._open(mounts[prefix])
+                return self._create_route(mounts[prefix])
             at = path.find("/", at + 1, self._longest)
         whole = path + "/"
-        return self._open(mounts[whole]) if whole in mounts else None
+        return self._create_route(mounts[whole]) if whole in mounts else None
 
-    def spelling(self, path: str) -> Spelling | None:
-        """Return `Route.spelling` for a full path, outside of a request."""
+    def find_spelling(self, path: str) -> Spelling | None:
+        """Return `Route.find_spelling` for a full path, outside of a request."""
         route = self.find(path)
         found = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
-        return None if route is None or found is None else route.spelling(found[0])
+        return None if route is None or found is None else route.find_spelling(found[0])
 
-    def where(self, request: Request) -> Where:
+    def select_node(self, request: Request) -> Where:
         """Return which node should handle a request, based on this node's state."""
         route = self.find(request.path)
         match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
@@ -119,32 +119,32 @@ class Router:
             return path.where  # the handler will hit the same error, after authorization
         return Where.USUAL if will_write else path.where
 
-    def answers_again(self, request: Request) -> bool:
+    def is_replayable(self, request: Request) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
         route = self.find(request.path)
         match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
         return match is not None and match[0].again is not None
 
-    def limits(self, path: str) -> Limits:
+    def get_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""
         route = self.find(path)
-        return self._mounts.limits_usual if route is None else self._mounts.limits(route.mount)
+        return self._mounts.limits_usual if route is None else self._mounts.get_ttl_limits(route.mount)
 
-    def of(self, mount: Mount) -> Route:
+    def get_route(self, mount: Mount) -> Route:
         """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.
 
         Raises NotFound if the mount is gone: a route created for it now would serve requests again.
         """
         route = self.find(mount.path)
         if route is None or route.mount.accessor != mount.accessor:
-            raise no_route(mount.path)
+            raise build_no_route_error(mount.path)
         return route
 
-    def all(self) -> Iterator[Route]:
+    def iter_routes(self) -> Iterator[Route]:
         """Yield the routes of all mounts, skipping those whose plugin is missing so that the rest are listed."""
         for mount in tuple(self._mounts.all().values()):
             try:
-                route = self.of(mount)
+                route = self.get_route(mount)
             except RequestError:
                 continue
             yield route
@@ -153,16 +153,16 @@ class Router:
         """Close the engines of changed or deleted mounts now, instead of at the next request."""
         self._sync_routes(self._mounts.all())
 
-    def forget(self) -> None:
+    def close_engines(self) -> None:
         """Close every engine. Each is recreated on its next use."""
         routes, self._routes = self._routes, {}
         for route in routes.values():
-            close(route.engine, route.mount.path, self._closing)
+            close_in_background(route.engine, route.mount.path, self._closing)
 
     async def close(self) -> None:
         """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""
         self._is_closed = True
-        self.forget()
+        self.close_engines()
         await self._closing.join()
 
     def reopen(self) -> None:
@@ -173,10 +173,10 @@ class Router:
         for path, route in list(self._routes.items()):
             if mounts.get(path) != route.mount:
                 del self._routes[path]
-                close(route.engine, path, self._closing)
+                close_in_background(route.engine, path, self._closing)
         self._known, self._longest = mounts, max(map(len, mounts), default=0)
 
-    def _open(self, mount: Mount) -> Route:
+    def _create_route(self, mount: Mount) -> Route:
         if self._is_closed:
             raise Sealed
         kind, engine = self._make(mount)

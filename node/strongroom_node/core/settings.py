@@ -6,7 +6,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.codec import pack, unpack
 
 
-class Settings:
+class ClusterSettings:
     """Settings such as CORS, UI headers and audited headers."""
 
     def __init__(self, barrier: Barrier) -> None:

@@ -2,17 +2,17 @@
 
 from typing import Any
 
-from strongroom_node.audit.manager import Auditing
+from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.core.ceremonies import Keeper, NodeFacts
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.ceremonies import NodeInfo, SealManager
+from strongroom_node.core.parts import Components
 from strongroom_node.ha.snapshots.stream import SnapshotSource
 
 
-def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
+def get_node_info(parts: Components, *, is_removed: bool = False) -> NodeInfo:
     """Return the version, storage type and cluster identity. The identity is empty while the node is sealed."""
     cluster = {} if parts.barrier.is_sealed else parts.settings.read("cluster")
-    return NodeFacts(
+    return NodeInfo(
         version=PRODUCT_VERSION,
         build_date="",
         storage_type=parts.config.storage_type,
@@ -22,18 +22,18 @@ def facts(parts: Parts, *, is_removed: bool = False) -> NodeFacts:
     )
 
 
-def origin(parts: Parts, keeper: Keeper) -> SnapshotSource:
+def build_snapshot_origin(parts: Components, keeper: SealManager) -> SnapshotSource:
     """Return the origin metadata for a snapshot taken on this node."""
-    known, seal = facts(parts), keeper.seal_status()
+    known, seal = get_node_info(parts), keeper.get_seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
     return SnapshotSource(PRODUCT_VERSION, known.cluster_id, known.cluster_name, shares)
 
 
-def health(
-    parts: Parts, auditing: Auditing, *, is_initialized: bool, is_active: bool, are_reads_failing: bool
+def build_health_status(
+    parts: Components, auditing: AuditManager, *, is_initialized: bool, is_active: bool, are_reads_failing: bool
 ) -> dict[str, Any]:
     """Return the body of `sys/health`."""
-    known = facts(parts)
+    known = get_node_info(parts)
     is_sealed = parts.barrier.is_sealed
     replication = "unknown" if is_sealed else "disabled"
     state: dict[str, Any] = {
@@ -53,7 +53,7 @@ def health(
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:
         state["reads_failing"] = True
-    if lagging := sum(feeder.is_lagging for feeder in auditing.feeders):
+    if lagging := sum(feeder.is_lagging for feeder in auditing.deliveries):
         state["lagging_audit_devices"] = lagging
     if known.cluster_name:
         state |= {"cluster_name": known.cluster_name, "cluster_id": known.cluster_id}

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
-from strongroom_node.core.acl_resolver import Rights
-from strongroom_node.core.connections import Connections
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.thread_pool import Blocking
-from strongroom_node.expiration.intents import Intents
-from strongroom_node.expiration.lease import Making
-from strongroom_node.expiration.tasks import Tasks, task_key
+from strongroom_node.core.thread_pool import ThreadPool
+from strongroom_node.expiration.intents import IntentStore
+from strongroom_node.expiration.lease import PendingCreation
+from strongroom_node.expiration.tasks import TaskStore, build_task_key
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
@@ -34,13 +34,13 @@ class EngineServices:
     mounts: MountTable
     policies: PolicyStore
     identity: IdentityStore
-    engine_work: Blocking
-    long_work: Blocking
-    login_work: Blocking
+    engine_work: ThreadPool
+    long_work: ThreadPool
+    login_work: ThreadPool
     api_address: str
-    intents: Intents
-    tasks: Tasks
-    connections: Connections
+    intents: IntentStore
+    tasks: TaskStore
+    connections: ExternalSystems
 
 
 class MountSystemView:
@@ -53,11 +53,11 @@ class MountSystemView:
 
     def default_lease_ttl(self) -> float:
         """Return the mount's default lease TTL in seconds."""
-        return self._services.mounts.limits(self._mount).default
+        return self._services.mounts.get_ttl_limits(self._mount).default
 
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
-        return self._services.mounts.limits(self._mount).max
+        return self._services.mounts.get_ttl_limits(self._mount).max
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
@@ -73,19 +73,19 @@ class MountSystemView:
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
         """Return the name, metadata and aliases of an entity."""
-        return self._services.identity.entity_info(entity_id)
+        return self._services.identity.get_entity_info(entity_id)
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """Fill in the identity templates of a string."""
         return render_template(
-            text, self._services.identity.template_context(entity_id) if entity_id else None, refused
+            text, self._services.identity.get_template_context(entity_id) if entity_id else None, refused
         )
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount."""
         if request.auth is None or request.declaration is None:
             return False
-        acl = await Rights(self._services.policies, self._services.identity).read(
+        acl = await ACLResolver(self._services.policies, self._services.identity).load_acl(
             request.auth, request.identity_policies
         )
         path, wrap_ttl = self._mount.path + relative, request.wrap_ttl
@@ -104,8 +104,10 @@ class MountSystemView:
         """Prepare the lease of a secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
-        making = Making(wait_seconds, again_seconds)
-        return self._services.intents.intend(request, secret, mounts.limits(mount), require_live, making, system)
+        making = PendingCreation(wait_seconds, again_seconds)
+        return self._services.intents.intend(
+            request, secret, mounts.get_ttl_limits(mount), require_live, making, system
+        )
 
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease with this ID exists or is being created."""
@@ -113,7 +115,7 @@ class MountSystemView:
 
     def connection(self, system: str = "") -> Connection:
         """Return the health tracker of an external system."""
-        return self._services.connections.of(self._mount, system)
+        return self._services.connections.get_system(self._mount, system)
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed as the active node."""
@@ -121,17 +123,17 @@ class MountSystemView:
 
     async def retry_removals(self, system: str = "") -> None:
         """Retry a system and its irrevocable leases immediately."""
-        self._services.connections.of(self._mount, system).retry()
-        await self._services.intents.retry(self._mount.accessor, system)
+        self._services.connections.get_system(self._mount, system).retry()
+        await self._services.intents.retry_irrevocable(self._mount.accessor, system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
         """Schedule a task, or cancel it if `at` is 0."""
-        key = task_key(self._mount.accessor, kind, name)
+        key = build_task_key(self._mount.accessor, kind, name)
         self._services.tasks.put(tx, key, Task(at=at, system=system) if at else None)
 
     def task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None."""
-        return self._services.tasks.get(task_key(self._mount.accessor, kind, name))
+        return self._services.tasks.get(build_task_key(self._mount.accessor, kind, name))
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node."""

@@ -13,7 +13,7 @@ from strongroom_node.sdk.errors import Unavailable
 
 T = TypeVar("T")
 
-WAITING_MAX: Final = 256
+QUEUED_MAX: Final = 256
 """Maximum pending calls: about 13 s of password hashing on one CPU. Clients time out not much later."""
 
 ENGINE_THREADS: Final = 4
@@ -22,16 +22,16 @@ ENGINE_THREADS: Final = 4
 LOGIN_THREADS: Final = len(os.sched_getaffinity(0))
 """Threads that verify passwords and certificates at login: one per CPU, unless other requests need one."""
 
-OTHERS_PER_SECOND: Final = 50
+BUSY_REQUESTS_PER_SECOND: Final = 50
 """Above this rate of other requests, one CPU is reserved for them. Niceness alone delays each by milliseconds."""
 
-_LOOK_SECONDS: Final = 0.25
+_POLL_INTERVAL_SECONDS: Final = 0.25
 
 NICENESS: Final = 10
 """A pool thread that wakes up must not preempt the event loop's thread."""
 
 
-class Blocking:
+class ThreadPool:
     """A thread pool with a bounded queue.
 
     `others` returns the number of other requests handled so far. While their rate is high, one thread stays idle.
@@ -49,8 +49,8 @@ class Blocking:
         self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
 
     async def run(self, work: Callable[..., T], *args: Any) -> T:
-        """Run blocking work in a thread. Raises Unavailable if the queue is full, or if `forget` drops the work."""
-        if self._waiting >= WAITING_MAX:
+        """Run blocking work in a thread. Raises Unavailable if the queue is full, or after `drop_queued_work`."""
+        if self._waiting >= QUEUED_MAX:
             raise Unavailable("too many password checks and key generations are waiting; try again later")
         task = asyncio.current_task()
         job = self._jobs[task] = self._pool.submit(self._run_in_slot, work, *args)
@@ -80,12 +80,12 @@ class Blocking:
     def _count_reserved_threads(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. The caller must hold `_turn`."""
         (then, before), now, answered = self._looked, time.monotonic(), self._others()
-        if now - then >= _LOOK_SECONDS:
-            self._kept = int(self._threads > 1 and answered - before > OTHERS_PER_SECOND * (now - then))
+        if now - then >= _POLL_INTERVAL_SECONDS:
+            self._kept = int(self._threads > 1 and answered - before > BUSY_REQUESTS_PER_SECOND * (now - then))
             self._looked = now, answered
         return self._kept
 
-    def forget(self, task: asyncio.Task[Any]) -> None:
+    def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
         """Drop the queued work of a task whose client has disconnected, unless a thread has already started it."""
         job = self._jobs.get(task)
         if job is not None:

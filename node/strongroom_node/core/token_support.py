@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from strongroom_node.core.acl_resolver import Rights
+from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.mounts import MountTable
 from strongroom_node.core.router import Router
 from strongroom_node.expiration.worker import ExpirationWorker
@@ -15,10 +15,10 @@ from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.engine import ENGINE
 from strongroom_node.tokens.mount import TokenEngine
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 
 
-class Support:
+class CoreTokenSupport:
     """Implements `tokens.mount.TokenSupport`."""
 
     def __init__(
@@ -27,7 +27,7 @@ class Support:
         router: Router,
         policies: PolicyStore,
         identity: IdentityStore,
-        rights: Rights,
+        rights: ACLResolver,
         expiration: ExpirationWorker,
     ) -> None:
         self._mounts = mounts
@@ -41,25 +41,25 @@ class Support:
         """Return whether the caller's token is root or has sudo on the request's path."""
         if request.auth is None:
             return False
-        acl = self._rights.of(request.auth, request.identity_policies)
+        acl = self._rights.get_acl(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
 
     def policy_exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""
         return self._policies.exists(name)
 
-    def identity_policies(self, entity_id: str) -> tuple[str, ...]:
+    def get_identity_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the policies of an entity and its groups."""
-        return self._identity.policies_for(entity_id) if entity_id else ()
+        return self._identity.get_policies(entity_id) if entity_id else ()
 
-    async def entity_for_alias(self, alias: str) -> str:
+    async def resolve_entity_alias(self, alias: str) -> str:
         """Return the entity ID for an alias on the token mount, creating the entity if needed."""
         mount = self._mounts.all()["auth/token/"]
-        return await self._identity.ensure_login(mount, alias, {}, is_typed=True)
+        return await self._identity.ensure_entity(mount, alias, {}, is_typed=True)
 
-    def limits(self, path: str) -> Limits:
+    def get_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path."""
-        return self._router.limits(path)
+        return self._router.get_ttl_limits(path)
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
         """Let the auth method that issued a token approve its renewal, or reject it by raising."""
@@ -81,7 +81,7 @@ class Support:
         if login is None:
             return None
         if entry.entity_id and login.groups is not None:
-            await self._identity.follow_groups(route.mount, entry.entity_id, login.groups)
+            await self._identity.sync_external_groups(route.mount, entry.entity_id, login.groups)
         return login.token
 
     def start_tidy(self, what: str) -> bool:
@@ -89,6 +89,6 @@ class Support:
         return self._expiration.start_tidy(what)
 
 
-def token_type(tokens: TokenStore, support: Support) -> EngineType:
+def declare_token_type(tokens: TokenStore, support: CoreTokenSupport) -> EngineType:
     """Return the engine type of `auth/token/`, bound to a token store."""
     return replace(ENGINE, make=lambda context: TokenEngine(context, tokens, support))

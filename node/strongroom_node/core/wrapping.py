@@ -34,7 +34,7 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 
-INVALID: Final = "wrapping token is not valid or does not exist"
+INVALID_TOKEN: Final = "wrapping token is not valid or does not exist"
 NOTHING_FOUND: Final = "no information found; wrapping token may be from a previous Vault version"
 NO_ADDRESS: Final = (
     "No redirect address set in Vault so none could be encoded in the token. You may need to supply Vault's API "
@@ -57,14 +57,14 @@ class WrapRecord(msgspec.Struct, frozen=True):
     wrapped_accessor: str = ""
 
 
-class _Kept(msgspec.Struct, frozen=True):
+class _StoredResponse(msgspec.Struct, frozen=True):
     """The object at `cubbyhole/response`."""
 
     response: str
 
 
 _RECORD = msgspec.json.Decoder(WrapRecord)
-_KEPT = msgspec.json.Decoder(_Kept)
+_STORED_RESPONSE_DECODER = msgspec.json.Decoder(_StoredResponse)
 
 
 def decode_record(packed: bytes) -> WrapRecord:
@@ -72,10 +72,10 @@ def decode_record(packed: bytes) -> WrapRecord:
     return _RECORD.decode(packed)
 
 
-class Wrapping:
+class ResponseWrapper:
     """Wraps and unwraps responses. `api_address` returns the address for tokens in JWT format, and may return "".
 
-    `precheck` applies to `PATHS`, where any caller gets a specific error for an invalid wrapping token.
+    `require_wrapping_token` applies to `PATHS`, where any caller gets a specific error for an invalid wrapping token.
     """
 
     PATHS: Final = frozenset({"sys/wrapping/lookup", "sys/wrapping/unwrap", "sys/wrapping/rewrap"})
@@ -89,13 +89,13 @@ class Wrapping:
         self._cubbyholes = barrier.view("cubbyhole/")
         self._core = barrier.view("core/")
 
-    def renewed(self) -> dict[str, None]:
+    def build_rotation_records(self) -> dict[str, None]:
         """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
         return {self._core.prefix + _KEY: None}
 
     # --- before a request is authenticated
 
-    def precheck(self, request: Request) -> None:
+    def require_wrapping_token(self, request: Request) -> None:
         """Raise BadRequest unless a request to one of `PATHS` refers to a valid wrapping token.
 
         The token comes from the body, or else is the request's own. A JWT is replaced in place by the token inside it.
@@ -111,7 +111,7 @@ class Wrapping:
         else:
             plain = request.token = self._extract_token(request.token)
         if self._lookup_wrapping_entry(plain) is None:
-            raise BadRequest(INVALID)
+            raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
         entry = self._tokens.lookup(token) if token else None
@@ -153,7 +153,7 @@ class Wrapping:
         )
         token, entry = self._tokens.create_in(tx, draft)
         own = tx.at(self._cubbyholes)
-        own.put(f"{entry.key}/response", msgspec.json.encode(_Kept(body.decode())))
+        own.put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
         own.put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
         return token, entry
 
@@ -165,12 +165,12 @@ class Wrapping:
         If `token` is empty or the request's own, the request has already consumed it. Any other token is deleted in the
         transaction that reads the response, so exactly one of two concurrent callers succeeds. Raises BadRequest.
         """
-        own = self._own(request, token)
+        own = self._get_own_entry(request, token)
         if own is not None:
             kept = self._cubbyholes.get(f"{own.key}/response")
             if kept is None:
                 raise BadRequest(NOTHING_FOUND)
-            return _KEPT.decode(kept).response.encode()
+            return _STORED_RESPONSE_DECODER.decode(kept).response.encode()
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -189,13 +189,13 @@ class Wrapping:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest."""
         entry = self._lookup_wrapping_entry(self._extract_token(token))
         if entry is None:
-            raise BadRequest(INVALID)
+            raise BadRequest(INVALID_TOKEN)
         record = self._cubbyholes.get_checked(f"{entry.key}/wrapinfo", decode_record)
         if record is None:
             raise BadRequest(NOTHING_FOUND)
         return record
 
-    def _own(self, request: Request, token: str) -> TokenEntry | None:
+    def _get_own_entry(self, request: Request, token: str) -> TokenEntry | None:
         """Return the request's own token entry if that is the wrapping token to unwrap."""
         auth = request.auth
         if auth is None or auth.policies != (WRAPPING,) or auth.num_uses != LAST_USE:
@@ -207,17 +207,17 @@ class Wrapping:
         """Read the wrapped response and delete its token."""
         entry = self._lookup_wrapping_entry(self._extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
-            raise BadRequest(INVALID)
+            raise BadRequest(INVALID_TOKEN)
         own = tx.at(self._cubbyholes)
         kept, record = own.get(f"{entry.key}/response"), own.get(f"{entry.key}/wrapinfo")
         if kept is None or record is None:
             raise BadRequest(NOTHING_FOUND)
         self._tokens.remove_in(tx, entry.key)
-        return decode_record(record), _KEPT.decode(kept).response.encode()
+        return decode_record(record), _STORED_RESPONSE_DECODER.decode(kept).response.encode()
 
     # --- JWT format
 
-    async def public_key(self) -> tuple[int, int]:
+    async def get_public_key(self) -> tuple[int, int]:
         """Return the P-521 coordinates of the public key for wrapping tokens in JWT format."""
         numbers = (await self._ensure_signing_key()).public_key().public_numbers()
         return numbers.x, numbers.y

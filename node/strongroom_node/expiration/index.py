@@ -19,16 +19,16 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.expiration.lease import UNREADABLE, Lease, decode_lease, encode_lease, short_name
-from strongroom_node.expiration.pacing import Turns
+from strongroom_node.expiration.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
+from strongroom_node.expiration.pacing import Pacer
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 
-AT_ONCE: Final = 1.0
+DUE_IMMEDIATELY: Final = 1.0
 """A due time that is always in the past, so the worker revokes the lease on its next scan."""
 
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 """Maximum leases that one transaction changes."""
 
 _MILLISECONDS: Final = 1000
@@ -36,7 +36,7 @@ _DIGITS: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class DueEntry:
     """An index entry: the lease that is due at `at` (Unix seconds), and its key below `due/`.
 
     `token` is the salted token ID, or empty for a secret's lease.
@@ -48,40 +48,40 @@ class Due:
     key: str
 
 
-def due_key(at: float, lease_id: str) -> str:
+def build_due_key(at: float, lease_id: str) -> str:
     """Return the key below `due/`. Times are rounded up, so that nothing is due before it has expired."""
     return f"{math.ceil(at * _MILLISECONDS):0{_DIGITS}x}/{lease_id}"
 
 
-def parse_due(key: str) -> tuple[float, str]:
+def parse_due_key(key: str) -> tuple[float, str]:
     """Return the time and the lease ID of a key below `due/`."""
     return int(key[:_DIGITS], 16) / _MILLISECONDS, key[_DIGITS + 1 :]
 
 
-def places(lease: Lease) -> list[str]:
+def list_storage_keys(lease: Lease) -> list[str]:
     """Return all storage keys of a secret's lease below `lease/`, starting with the lease record's key."""
     keys = ["id/" + lease.id]
     if lease.due:
-        keys.append("due/" + due_key(lease.due, lease.id))
+        keys.append("due/" + build_due_key(lease.due, lease.id))
     if lease.token:
-        keys.append(f"token/{lease.token}/{short_name(lease.id)}")
+        keys.append(f"token/{lease.token}/{shorten_lease_id(lease.id)}")
     if lease.is_irrevocable:
         keys.append("irrevocable/" + lease.id)
     if lease.is_held:
-        keys.append(f"held/{system_key(lease.mount_accessor, lease.system)}/{short_name(lease.id)}")
+        keys.append(f"held/{build_system_key(lease.mount_accessor, lease.system)}/{shorten_lease_id(lease.id)}")
     return keys
 
 
-def records(lease: Lease) -> dict[str, bytes]:
+def build_records(lease: Lease) -> dict[str, bytes]:
     """Return all records of a secret's lease by key. An index entry holds the lease ID unless its key does."""
-    own, *others = places(lease)
+    own, *others = list_storage_keys(lease)
     return {own: encode_lease(lease)} | {
         key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in others
     }
 
 
 @lru_cache
-def system_key(mount_accessor: str, system: str) -> str:
+def build_system_key(mount_accessor: str, system: str) -> str:
     """Return a cluster-wide unique key for an external system."""
     return hashlib.sha256(f"{mount_accessor}/{system}".encode()).hexdigest()[:16]
 
@@ -92,59 +92,59 @@ class LeaseIndex:
     def __init__(self, barrier: Barrier) -> None:
         """Create the index without reading anything."""
         self.view = barrier.view("lease/")
-        self.turns = Turns()
+        self.turns = Pacer()
         self._listener: Callable[[float], None] | None = None
 
-    def listen(self, listener: Callable[[float], None] | None) -> None:
+    def set_listener(self, listener: Callable[[float], None] | None) -> None:
         """Set the listener that is called with the due time of every new entry."""
         self._listener = listener
 
-    def wake(self, at: float = AT_ONCE) -> None:
+    def notify_due(self, at: float = DUE_IMMEDIATELY) -> None:
         """Notify the listener of a due time. Call it again once the entry is committed."""
         if self._listener is not None:
             self._listener(at)
 
     # --- leases of secrets
 
-    def lease(self, lease_id: str) -> Lease | None:
-        """Return a stored lease. Call `forget` after reading many, or they evict the cache entries of requests."""
+    def get_lease(self, lease_id: str) -> Lease | None:
+        """Return a stored lease. Call `evict_cached` after reading many, or they displace what requests have cached."""
         return self.view.get_checked("id/" + lease_id, decode_lease)
 
-    def stored(self, tx: Transaction, lease_id: str) -> Lease | None:
+    def get_in_transaction(self, tx: Transaction, lease_id: str) -> Lease | None:
         """Return a stored lease as a transaction sees it."""
         return tx.at(self.view).get_checked("id/" + lease_id, decode_lease)
 
-    def forget(self, leases: Iterable[Lease]) -> None:
+    def evict_cached(self, leases: Iterable[Lease]) -> None:
         """Evict leases from the cache."""
         for lease in leases:
             self.view.forget("id/" + lease.id)
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
-        own, old = tx.at(self.view), {} if before is None else records(before)
-        new = records(lease)
+        own, old = tx.at(self.view), {} if before is None else build_records(before)
+        new = build_records(lease)
         for key in old.keys() - new.keys():
             own.delete(key)
         for key, value in new.items():
             if old.get(key) != value:
                 own.put(key, value)
         if lease.due:
-            self.wake(lease.due)
+            self.notify_due(lease.due)
 
-    def drop(self, tx: Transaction, lease: Lease) -> None:
+    def delete(self, tx: Transaction, lease: Lease) -> None:
         """Delete a secret's lease and its index entries."""
         own = tx.at(self.view)
-        for key in places(lease):
+        for key in list_storage_keys(lease):
             own.delete(key)
 
     async def retry_irrevocable(self, is_meant: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""
         after = ""
-        while names := self.view.walk("irrevocable", after, PAGE):
+        while names := self.view.walk("irrevocable", after, PAGE_SIZE):
             with self.view.transaction() as tx:
                 for name in names:
                     lease = None
-                    with suppress(*UNREADABLE):  # skip a corrupt record, so that it does not block the others
+                    with suppress(*DECODE_ERRORS):  # skip a corrupt record, so that it does not block the others
                         packed = tx.get("id/" + name)
                         lease = None if packed is None else decode_lease(packed)
                     if lease is not None and is_meant(lease):
@@ -158,28 +158,28 @@ class LeaseIndex:
     def set_due(self, tx: Transaction, lease_id: str, old: float, new: float, token: str = "") -> None:
         """Move an entry from one due time to another; 0 means no entry."""
         own = tx.at(self.view)
-        if old and due_key(old, lease_id) != (due_key(new, lease_id) if new else ""):
-            own.delete("due/" + due_key(old, lease_id))
+        if old and build_due_key(old, lease_id) != (build_due_key(new, lease_id) if new else ""):
+            own.delete("due/" + build_due_key(old, lease_id))
         if new:
-            own.put("due/" + due_key(new, lease_id), token.encode())
-            self.wake(new)
+            own.put("due/" + build_due_key(new, lease_id), token.encode())
+            self.notify_due(new)
 
-    def page(self, limit: int, until: float = math.inf, after: str = "") -> list[Due]:
+    def list_due(self, limit: int, until: float = math.inf, after: str = "") -> list[DueEntry]:
         """Return at most `limit` entries in time order: those due by `until`, and the next one.
 
         `after` is the key of the previous page's last entry.
         """
-        entries: list[Due] = []
+        entries: list[DueEntry] = []
         for key in self.view.walk("due", after, limit):
-            at, lease_id = parse_due(key)
+            at, lease_id = parse_due_key(key)
             # A secret's entry is empty, which its size shows without decrypting it.
             token = self.view.get("due/" + key) or b"" if self.view.size_of("due/" + key) > 0 else b""
-            entries.append(Due(at, lease_id, token.decode(), key))
+            entries.append(DueEntry(at, lease_id, token.decode(), key))
             if at > until:
                 break
         return entries
 
-    def forget_due(self, tx: Transaction, due: Due) -> None:
+    def delete_due_entry(self, tx: Transaction, due: DueEntry) -> None:
         """Delete a stale entry."""
         tx.at(self.view).delete("due/" + due.key)
 
@@ -190,7 +190,7 @@ class LeaseIndex:
         lease = Lease(id=entry.lease_id, path=entry.path, token=entry.key)
         tx.at(self.view).put("id/" + entry.lease_id, encode_lease(lease))
 
-    def drop_token(self, tx: Transaction, lease_id: str) -> None:
+    def delete_token(self, tx: Transaction, lease_id: str) -> None:
         """Delete the lease of a token."""
         tx.at(self.view).delete("id/" + lease_id)
 
@@ -213,6 +213,6 @@ class LeaseIndex:
         if lease.is_irrevocable and not even_irrevocable:
             return
         ended = msgspec.structs.replace(
-            lease, expire_time=min(lease.expire_time, now), due=AT_ONCE, attempts=0, is_irrevocable=False
+            lease, expire_time=min(lease.expire_time, now), due=DUE_IMMEDIATELY, attempts=0, is_irrevocable=False
         )
         self.put(tx, ended, lease)

@@ -10,7 +10,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
-from strongroom_node.expiration.lease import Lease, Making, encode_lease, new_lease_id
+from strongroom_node.expiration.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.expiration.owners import describe_origin
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import Write
@@ -19,21 +19,21 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits, Wish, grant
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-INTENT_SECONDS: Final = 60.0
+INTENT_TTL_SECONDS: Final = 60.0
 """The delay until an intent is due. Requests time out after 30 seconds, so none is still working on it by then."""
 
-IN_STORE: Final = Making()
+IN_STORE: Final = PendingCreation()
 """The creation parameters of a secret that lives in the store and is written together with its lease."""
 
-LOST: Final = "the credentials were not made in time, or were revoked meanwhile; ask again"
+INTENT_LOST: Final = "the credentials were not made in time, or were revoked meanwhile; ask again"
 
 
-def owner_of(request: Request) -> TokenEntry:
+def require_owner(request: Request) -> TokenEntry:
     """Return the token that will own the lease. Raises PermissionDenied or BadRequest if it cannot own one."""
     if request.auth is None:
         raise PermissionDenied
@@ -44,12 +44,12 @@ def owner_of(request: Request) -> TokenEntry:
     return request.auth
 
 
-def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -> tuple[Lease, list[str]]:
+def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: float) -> tuple[Lease, list[str]]:
     """Compute a secret's lease and the warnings for the caller. `limits` are the mount's."""
-    owner, mount = owner_of(request), request.mount
+    owner, mount = require_owner(request), request.mount
     if mount is None:
         raise Internal("a lease needs a mount")
-    granted = grant(Wish(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
+    granted = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
     ends, ttl, last_moment = granted.expire_time, granted.ttl, 0.0
     if owner.type == "batch":
         # A batch token cannot be revoked, so its leases must not outlive it.
@@ -57,7 +57,7 @@ def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -
         ends, ttl = min(ends, last_moment), min(ttl, last_moment - now)
     path = request.path.rstrip("/")
     lease = Lease(
-        id=new_lease_id(path, now),
+        id=generate_lease_id(path, now),
         path=path,
         token=owner.parent if owner.type == "batch" else owner.key,
         kind=secret.kind,
@@ -75,7 +75,7 @@ def decide_lease(request: Request, secret: Secret, limits: Limits, now: float) -
     return lease, granted.warnings
 
 
-class Intents:
+class IntentStore:
     """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
     `require_active` raises NotActive unless this node is confirmed as the active node.
@@ -99,9 +99,9 @@ class Intents:
         self,
         request: Request,
         secret: Secret,
-        limits: Limits,
+        limits: TTLLimits,
         require_live: Callable[[], object],
-        making: Making = IN_STORE,
+        making: PendingCreation = IN_STORE,
         system: str = "",
     ) -> "LeaseIntent":
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
@@ -109,7 +109,7 @@ class Intents:
         `require_live` raises if the mount is being disabled or moved. Raises PermissionDenied or BadRequest for a token
         that cannot own a lease.
         """
-        lease, warnings = decide_lease(request, secret, limits, self._now())
+        lease, warnings = compute_lease(request, secret, limits, self._now())
         own = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
         return LeaseIntent(self, replace(lease, system=system), making, secret, warnings, own, require_live)
 
@@ -117,7 +117,7 @@ class Intents:
         """Return whether a lease or an intent with this ID exists."""
         return bool(lease_id) and self.index.view.get("id/" + lease_id) is not None
 
-    async def retry(self, accessor: str, system: str) -> None:
+    async def retry_irrevocable(self, accessor: str, system: str) -> None:
         """Retry the revocation of the irrevocable leases of a mount's external system."""
         await self.index.retry_irrevocable(
             lambda lease: lease.mount_accessor == accessor and lease.system == system, self._now()
@@ -129,9 +129,9 @@ class LeaseIntent:
 
     def __init__(
         self,
-        intents: Intents,
+        intents: IntentStore,
         lease: Lease,
-        making: Making,
+        making: PendingCreation,
         secret: Secret,
         warnings: list[str],
         own: StorageView,
@@ -171,7 +171,7 @@ class LeaseIntent:
             self._lease,
             making=self._making,
             internal=dict(self._secret.internal),
-            due=self._lease.issue_time + INTENT_SECONDS,
+            due=self._lease.issue_time + INTENT_TTL_SECONDS,
         )
         await self._store_lease(begun, write)
         self._begun = begun
@@ -180,7 +180,7 @@ class LeaseIntent:
         """Raise unless this node is the active node and the stored intent is unchanged."""
         await self._intents.require_active()
         if self._begun is None or self._index.view.get("id/" + self.lease_id) != encode_lease(self._begun):
-            raise Unavailable(LOST)
+            raise Unavailable(INTENT_LOST)
 
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Store the lease, replacing the intent if there is one."""
@@ -193,7 +193,7 @@ class LeaseIntent:
         """Delete the intent, unless it has been claimed or revoked."""
         with self._index.view.transaction() as tx:
             if self._begun is not None and self._is_untouched(tx):
-                self._index.drop(tx, self._begun)
+                self._index.delete(tx, self._begun)
                 self._write_engine_records(tx, write)
         await tx.commit()
 
@@ -204,7 +204,7 @@ class LeaseIntent:
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
             if self._begun is not None and not self._is_untouched(tx):
-                raise Unavailable(LOST)
+                raise Unavailable(INTENT_LOST)
             self._index.put(tx, lease, self._begun)
             self._write_engine_records(tx, write)
         await tx.commit()

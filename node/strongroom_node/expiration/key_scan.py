@@ -7,32 +7,34 @@ from typing import Final
 
 from strongroom_storage.view import StorageView
 
-PAGE: Final = 128
+PAGE_SIZE: Final = 128
 """Keys read without yielding, which blocks requests for about 0.3 milliseconds."""
 
-BACKGROUND: Final = 9.0
+BACKGROUND_DELAY_FACTOR: Final = 9.0
 """The delay after each page of a background scan, as a multiple of the time that the page took."""
-AWAITED: Final = 0.0
+FOREGROUND_DELAY_FACTOR: Final = 0.0
 """The delay factor if a caller is waiting: the scan only yields between pages. A million keys take two seconds."""
 
 
-async def pages(view: StorageView, path: str, rest: float = BACKGROUND) -> AsyncIterator[list[str]]:
+async def iter_key_pages(
+    view: StorageView, path: str, rest: float = BACKGROUND_DELAY_FACTOR
+) -> AsyncIterator[list[str]]:
     """Yield the keys below a path in sorted pages. `rest` is BACKGROUND or AWAITED."""
     after = ""
     while True:
         began = time.perf_counter()
-        keys = view.walk(path, after, PAGE)
+        keys = view.walk(path, after, PAGE_SIZE)
         if keys:
             yield keys
-        if len(keys) < PAGE:
+        if len(keys) < PAGE_SIZE:
             return
         after = keys[-1]
         await asyncio.sleep((time.perf_counter() - began) * rest)
 
 
-async def number_of(view: StorageView, path: str, rest: float = BACKGROUND) -> int:
+async def count_keys(view: StorageView, path: str, rest: float = BACKGROUND_DELAY_FACTOR) -> int:
     """Count the keys below a path."""
     total = 0
-    async for keys in pages(view, path, rest):
+    async for keys in iter_key_pages(view, path, rest):
         total += len(keys)
     return total

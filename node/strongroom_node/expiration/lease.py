@@ -8,7 +8,7 @@ import msgspec
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.errors import FrameInvalid
 
-UNREADABLE: Final = (FrameInvalid, msgspec.DecodeError)
+DECODE_ERRORS: Final = (FrameInvalid, msgspec.DecodeError)
 """The errors raised for a record that was corrupted on disk or through `sys/raw`."""
 
 _TIME_CHARACTERS: Final = 11
@@ -16,7 +16,7 @@ _RANDOM_CHARACTERS: Final = 17
 """These carry 101 bits, so that an ID cannot be guessed."""
 
 
-def new_lease_id(path: str, now: float) -> str:
+def generate_lease_id(path: str, now: float) -> str:
     """Generate a lease ID that sorts by creation time.
 
     Leases that expire together are then adjacent in the store, so deleting them changes a few pages instead of one page
@@ -25,7 +25,7 @@ def new_lease_id(path: str, now: float) -> str:
     return f"{path}/{int(now * 1000):0{_TIME_CHARACTERS}x}{random_base62(_RANDOM_CHARACTERS)}"
 
 
-def short_name(lease_id: str) -> str:
+def shorten_lease_id(lease_id: str) -> str:
     """Return the short form of a lease ID for use in other keys, for which the full ID may be too long.
 
     IDs of earlier versions end in 24 random characters, and use a hash instead. When a node of such a version revokes a
@@ -37,7 +37,7 @@ def short_name(lease_id: str) -> str:
     return hashlib.sha256(lease_id.encode()).hexdigest()[:40]
 
 
-class Making(msgspec.Struct, frozen=True, omit_defaults=True):
+class PendingCreation(msgspec.Struct, frozen=True, omit_defaults=True):
     """The creation state of a secret that does not exist yet. See `sdk/intents.py`."""
 
     wait_seconds: float = 0.0
@@ -76,7 +76,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     attempts: int = 0
     error: str = ""
     is_irrevocable: bool = False
-    making: Making | None = None
+    making: PendingCreation | None = None
     """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease.
 
     The first release treats an intent as a lease that expires at that time, and revokes it in the same way.

@@ -9,26 +9,26 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease, decode_lease
-from strongroom_node.expiration.revocation import Removal, Secrets
+from strongroom_node.expiration.revocation import LeaseRevoker, SecretRevoker
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits, Wish, grant, lesser
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import InputRefused
 from strongroom_storage.transaction import Transaction
 
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 """Leases per step of a prefix revocation."""
 
-REVOCATIONS_AT_ONCE: Final = 8
+CONCURRENT_REVOCATIONS_MAX: Final = 8
 
 
 RenewSecret = Callable[[Lease, float], Awaitable[Response | None]]
 ProlongSecret = Callable[[Lease, float], Awaitable[None]]
 
 
-async def no_need(_lease: Lease, _expire_time: float) -> None:
+async def skip_prolong(_lease: Lease, _expire_time: float) -> None:
     """Do nothing; the `prolong` callback for a secret that has no expiry apart from its lease."""
 
 
@@ -41,11 +41,11 @@ class LeaseStore:
         index: LeaseIndex,
         tokens: TokenStore,
         now: Callable[[], float],
-        secrets: Secrets,
+        secrets: SecretRevoker,
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self.now = now
-        self.removal = Removal(index, now, secrets, pause)
+        self.removal = LeaseRevoker(index, now, secrets, pause)
         self._index = index
         self._view = barrier.view("lease/")
         self._tokens = tokens
@@ -55,10 +55,10 @@ class LeaseStore:
 
     def get(self, lease_id: str) -> Lease | None:
         """Return a lease, or None if it is missing or only an intent. A token's lease gets the token's times."""
-        lease = self.stored(lease_id)
+        lease = self.get_stored(lease_id)
         if lease is None or not lease.is_token:
             return None if lease is None or lease.making is not None else lease
-        entry = self._tokens.stored(lease.token)
+        entry = self._tokens.get_stored(lease.token)
         if entry is None or entry.revoked:
             return None
         return replace(
@@ -80,8 +80,8 @@ class LeaseStore:
         lease_id: str,
         increment: float,
         renew_secret: RenewSecret,
-        limits: Callable[[str], Limits],
-        prolong: ProlongSecret = no_need,
+        limits: Callable[[str], TTLLimits],
+        prolong: ProlongSecret = skip_prolong,
     ) -> Response | None:
         """Renew a secret's lease. Raises BadRequest if it cannot be renewed.
 
@@ -98,7 +98,7 @@ class LeaseStore:
         lease_id: str,
         increment: float,
         renew_secret: RenewSecret,
-        limits: Callable[[str], Limits],
+        limits: Callable[[str], TTLLimits],
         prolong: ProlongSecret,
     ) -> Response | None:
         lease = self.get(lease_id)
@@ -109,8 +109,8 @@ class LeaseStore:
         if response is None or response.secret is None:
             return response
         now, secret = self.now(), response.secret
-        wish = Wish(increment, ttl=secret.ttl, max_ttl=lesser(secret.max_ttl, lease.max_ttl))
-        granted = grant(wish, limits(lease.path), lease.issue_time, now)
+        wish = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
+        granted = compute_ttl(wish, limits(lease.path), lease.issue_time, now)
         ends = min(granted.expire_time, lease.last_moment) if lease.last_moment else granted.expire_time
         ttl = min(granted.ttl, ends - now) if lease.last_moment else granted.ttl
         if ends > lease.expire_time:
@@ -151,20 +151,20 @@ class LeaseStore:
 
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
         """
-        while (running := self.removal.running(lease_id)) is not None:
+        while (running := self.removal.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
             await asyncio.wait([running])
-        lease = self.stored(lease_id)
+        lease = self.get_stored(lease_id)
         if lease is None:
             return
         if lease.is_token:
             await self._tokens.revoke(lease.token)
             return
-        error = (await self.removal.remove([lease])).get(lease_id)
+        error = (await self.removal.revoke_batch([lease])).get(lease_id)
         if error is not None:
             if not force:
                 raise error
-            await self.removal.forget([lease_id], force=True)
+            await self.removal.delete_revoked([lease_id], force=True)
 
     async def revoke_later(self, *lease_ids: str) -> None:
         """Make leases due immediately, for the worker to revoke. Tokens are revoked before this returns."""
@@ -178,8 +178,8 @@ class LeaseStore:
             elif lease is not None:
                 self._index.expire(tx, lease, self.now(), even_irrevocable=True)
 
-        await self.removal.change(lease_ids, expire)
-        self._index.wake()
+        await self.removal.apply_paced(lease_ids, expire)
+        self._index.notify_due()
         await self._tokens.revoke(*tokens)
 
     async def revoke_prefix(self, prefix: str, *, sync: bool = True, force: bool = False) -> None:
@@ -188,12 +188,12 @@ class LeaseStore:
         Stops after the first page with a failure, unless `force` is set.
         """
         prefix = prefix.strip("/")
-        if self.stored(prefix) is not None:
+        if self.get_stored(prefix) is not None:
             await (self.revoke(prefix, force=force) if sync or force else self.revoke_later(prefix))
             return
         folder = f"{prefix}/" if prefix else ""
         after = ""
-        while names := self._view.walk("id/" + prefix, after, PAGE):
+        while names := self._view.walk("id/" + prefix, after, PAGE_SIZE):
             lease_ids = [folder + name for name in names]
             if sync or force:
                 await self._revoke_leases(lease_ids, force=force)
@@ -202,9 +202,9 @@ class LeaseStore:
             after = names[-1]
 
     async def _revoke_leases(self, lease_ids: list[str], *, force: bool) -> None:
-        leases = [lease for lease_id in lease_ids if (lease := self.stored(lease_id)) is not None]
+        leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]
         await self._tokens.revoke(*(lease.token for lease in leases if lease.is_token))
-        slots = asyncio.Semaphore(REVOCATIONS_AT_ONCE)
+        slots = asyncio.Semaphore(CONCURRENT_REVOCATIONS_MAX)
 
         async def one(lease: Lease) -> None:
             async with slots:
@@ -217,26 +217,26 @@ class LeaseStore:
 
     # --- irrevocable leases
 
-    def irrevocable(self, limit: int = -1) -> list[Lease]:
+    def list_irrevocable(self, limit: int = -1) -> list[Lease]:
         """Return at most `limit` irrevocable leases, which are retried only once a day."""
-        found = (self.stored(lease_id) for lease_id in self._view.walk("irrevocable", limit=limit))
+        found = (self.get_stored(lease_id) for lease_id in self._view.walk("irrevocable", limit=limit))
         return [lease for lease in found if lease is not None]
 
     def count_irrevocable(self) -> dict[str, int]:
         """Count the irrevocable leases by mount accessor."""
         counts: dict[str, int] = {}
         after = ""
-        while names := self._view.walk("irrevocable", after, PAGE):
+        while names := self._view.walk("irrevocable", after, PAGE_SIZE):
             for name in names:
-                lease = self.stored(name)
+                lease = self.get_stored(name)
                 if lease is not None:
                     counts[lease.mount_accessor] = counts.get(lease.mount_accessor, 0) + 1
             after = names[-1]
         return counts
 
-    def stored(self, lease_id: str) -> Lease | None:
+    def get_stored(self, lease_id: str) -> Lease | None:
         """Return a lease as it is stored, even if it is only an intent."""
         try:
-            return self._index.lease(lease_id)
+            return self._index.get_lease(lease_id)
         except InputRefused:
             return None

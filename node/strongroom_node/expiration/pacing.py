@@ -6,10 +6,10 @@ from typing import Final
 
 from strongroom_storage.transaction import Transaction
 
-TURN_SECONDS: Final = 0.002
+SLICE_INTERVAL_SECONDS: Final = 0.002
 """The interval between slices. A slice takes up to half a millisecond, and so does applying its writes."""
 
-OPEN_MAX: Final = 16
+OPEN_COMMITS_MAX: Final = 16
 """Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
 
 STEP_SECONDS: Final = 0.005
@@ -19,25 +19,25 @@ Transactions in flight together are applied together, which blocks requests, so 
 """
 
 
-class Turns:
+class Pacer:
     """The pacer that decides when the next slice may start. All background lease work shares one."""
 
     def __init__(self) -> None:
         self._next_at = 0.0
         self._first = asyncio.Lock()
 
-    async def next(self) -> None:
+    async def wait_for_slot(self) -> None:
         """Wait for the next slot. After an idle period, this only yields to the event loop."""
         async with self._first:
             await asyncio.sleep(max(0.0, self._next_at - asyncio.get_running_loop().time()))
-            self.begin()
+            self.record_slice()
 
-    def begin(self) -> None:
+    def record_slice(self) -> None:
         """Record a slice that starts without waiting, so that other slices are delayed."""
-        self._next_at = max(self._next_at, asyncio.get_running_loop().time() + TURN_SECONDS)
+        self._next_at = max(self._next_at, asyncio.get_running_loop().time() + SLICE_INTERVAL_SECONDS)
 
 
-class Commits:
+class CommitPipeline:
     """Pipelined transactions whose commits are awaited later. Each sees the earlier ones' writes and fails with them.
 
     The first one does not wait for a slot: it is often all that a request needs, and many requests would otherwise wait
@@ -51,7 +51,7 @@ class Commits:
         await commits.finish()
     """
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, turns: Pacer) -> None:
         self._turns = turns
         self._open: list[Transaction] = []
         self._room = 1
@@ -63,16 +63,16 @@ class Commits:
         if tx.has_written:
             self._open.append(tx)
 
-    async def turn(self) -> None:
+    async def wait_for_slot(self) -> None:
         """Yield to other work; call this before each transaction. Raises what a commit raises."""
         if len(self._open) >= self._room:
             began = time.perf_counter()
             await self.finish()
-            self._room = min(OPEN_MAX, 1 + int((time.perf_counter() - began) / STEP_SECONDS))
+            self._room = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - began) / STEP_SECONDS))
         if self._has_written:
-            await self._turns.next()
+            await self._turns.wait_for_slot()
         else:
-            self._turns.begin()
+            self._turns.record_slice()
             await asyncio.sleep(0)
 
     async def finish(self) -> None:

@@ -3,55 +3,55 @@
 from dataclasses import dataclass, field
 from typing import Final
 
-from strongroom_node.expiration.index import Due
+from strongroom_node.expiration.index import DueEntry
 from strongroom_node.expiration.lease import Lease
-from strongroom_node.expiration.reachability import Reach
+from strongroom_node.expiration.reachability import Reachability
 
 RETRY_SECONDS_FIRST: Final = 10.0
 ATTEMPTS_MAX: Final = 6
 """As in Vault: attempts are 10, 20, 40, 80 and 160 seconds apart, and then the lease is irrevocable."""
 
-IRREVOCABLE_SECONDS: Final = 86400.0
+IRREVOCABLE_RETRY_SECONDS: Final = 86400.0
 """An irrevocable lease is still retried once a day, in case the cause has been fixed."""
 
-AT_ONCE_MAX: Final = 64
+BATCH_SIZE_MAX: Final = 64
 """Maximum concurrent revocations for one system.
 
 PostgreSQL dropped 64 users in one statement 2 to 10 times as fast as one by one, and larger batches were no faster.
 """
 
-WAITING_MAX: Final = 1024
+QUEUED_MAX: Final = 1024
 """Maximum leases queued in memory for one system (200 KiB). The rest are held in the store."""
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class RevocationPlan:
     """The entries to revoke now, and the due time of the next entry, or None if there is none."""
 
-    due: tuple[Due, ...]
+    due: tuple[DueEntry, ...]
     next_at: float | None
     is_complete: bool
     """False if more entries may be due than were examined."""
 
 
-def plan(page: list[Due], now: float, limit: int) -> Plan:
+def plan_revocations(page: list[DueEntry], now: float, limit: int) -> RevocationPlan:
     """Split the first `limit + 1` index entries, in time order, into those that are due and the next one."""
     due = tuple(entry for entry in page[:limit] if entry.at <= now)
     if len(due) < len(page):
         following = page[len(due)]
-        return Plan(due, following.at, is_complete=following.at > now)
-    return Plan(due, None, is_complete=True)
+        return RevocationPlan(due, following.at, is_complete=following.at > now)
+    return RevocationPlan(due, None, is_complete=True)
 
 
-def retry_at(attempts: int, now: float) -> tuple[float, bool]:
+def compute_retry(attempts: int, now: float) -> tuple[float, bool]:
     """Return the retry time after `attempts` failures (1 or more), and whether the lease is now irrevocable."""
     if attempts >= ATTEMPTS_MAX:
-        return now + IRREVOCABLE_SECONDS, True
+        return now + IRREVOCABLE_RETRY_SECONDS, True
     return now + RETRY_SECONDS_FIRST * (1 << (attempts - 1)), False
 
 
 @dataclass(slots=True)
-class SystemQueue(Reach):
+class SystemQueue(Reachability):
     """The due leases of one external system, and its reachability. `now` is in Unix seconds."""
 
     waiting: dict[str, Lease] = field(default_factory=dict)
@@ -64,21 +64,21 @@ class SystemQueue(Reach):
     """
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Return whether another lease may be queued."""
-        return not self.is_away and len(self.waiting) < WAITING_MAX
+        return not self.is_unreachable and len(self.waiting) < QUEUED_MAX
 
-    def wanted(self, now: float) -> int:
+    def get_batch_size(self, now: float) -> int:
         """Return how many leases may be revoked in the system now."""
-        if not self.is_away:
-            return AT_ONCE_MAX
+        if not self.is_unreachable:
+            return BATCH_SIZE_MAX
         return 1 if now >= self.probe_at else 0
 
-    def take(self, now: float) -> list[Lease]:
+    def take_batch(self, now: float) -> list[Lease]:
         """Dequeue the next batch: leases of one kind, with intents kept separate because only they must wait."""
         batch: list[Lease] = []
         for lease in self.waiting.values():
-            if len(batch) == self.wanted(now):
+            if len(batch) == self.get_batch_size(now):
                 break
             if not batch or _get_batch_key(lease) == _get_batch_key(batch[0]):
                 batch.append(lease)

@@ -9,7 +9,7 @@ PROBE_SECONDS_MAX: Final = 60.0
 
 
 @dataclass(slots=True)
-class Reach:
+class Reachability:
     """The reachability shown by the latest calls. `now` is in Unix seconds."""
 
     probe_seconds: float = 0.0
@@ -18,17 +18,17 @@ class Reach:
     away_since: float = 0.0
 
     @property
-    def is_away(self) -> bool:
+    def is_unreachable(self) -> bool:
         """Return whether the system was unreachable at the last call."""
         return self.probe_seconds > 0
 
-    def answered(self) -> None:
+    def record_reachable(self) -> None:
         """Record that the system responded, even if with an error."""
         self.probe_seconds = 0.0
 
-    def silent(self, now: float) -> None:
+    def record_unreachable(self, now: float) -> None:
         """Record that the system was unreachable, and double the retry delay."""
-        if not self.is_away:
+        if not self.is_unreachable:
             self.away_since = now
         self.probe_seconds = min(PROBE_SECONDS_MAX, self.probe_seconds * 2 or PROBE_SECONDS_FIRST)
         self.probe_at = now + self.probe_seconds

@@ -8,21 +8,21 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease
-from strongroom_node.expiration.pacing import Commits
-from strongroom_node.expiration.queue import retry_at
+from strongroom_node.expiration.pacing import CommitPipeline
+from strongroom_node.expiration.queue import compute_retry
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
 from strongroom_storage.transaction import Transaction
 
 ERROR_CHARACTERS_MAX: Final = 512
 
-SLICE: Final = 16
+SLICE_SIZE: Final = 16
 """Leases read or changed without yielding, which blocks requests for at most half a millisecond."""
 
-REMOVAL_SECONDS_MAX: Final = 60.0
+REVOCATION_TIMEOUT_SECONDS: Final = 60.0
 """The timeout for one engine call. Exceeding it counts as an outage."""
 
-FINISH_SECONDS: Final = REMOVAL_SECONDS_MAX + 5.0
+FINISH_SECONDS: Final = REVOCATION_TIMEOUT_SECONDS + 5.0
 """The delay after which a requested but unfinished revocation is repeated.
 
 The secret may be gone by then, and its lease would otherwise remain until it expires.
@@ -34,7 +34,7 @@ HELD_SECONDS: Final = 3600.0
 A node of the first release does not know about held leases, and may be active during an upgrade.
 """
 
-OUTAGES: Final = (SystemUnreachable, ConnectionError, TimeoutError)
+OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError)
 """The errors that mean an engine's system is unreachable or unresponsive. They do not count as failed attempts."""
 
 T = TypeVar("T")
@@ -42,12 +42,12 @@ Results = Mapping[str, Exception | None]
 """The revocation error of each lease ID, or None if the lease was revoked."""
 
 
-def stops_node(error: Exception) -> bool:
+def is_fatal_error(error: Exception) -> bool:
     """Return whether an error means that this node cannot continue, as opposed to one record being faulty."""
     return isinstance(error, StorageError) and not isinstance(error, FrameInvalid | InputRefused)
 
 
-class Secrets(Protocol):
+class SecretRevoker(Protocol):
     """Revocation of leased secrets by the engines that created them."""
 
     async def revoke(self, lease: Lease) -> None:
@@ -56,18 +56,18 @@ class Secrets(Protocol):
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke secrets of one mount and kind as a batch. Return False if the engine has no batch revocation."""
 
-    def drop(self, tx: Transaction, leases: Sequence[Lease]) -> None:
+    def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the engine's stored records for leases that are being deleted, all of one mount and kind."""
 
 
-class Removal:
+class LeaseRevoker:
     """Revokes leases in steps that are safe to interrupt and repeat. `now` returns Unix seconds; `pause` sleeps."""
 
     def __init__(
         self,
         index: LeaseIndex,
         now: Callable[[], float],
-        secrets: Secrets,
+        secrets: SecretRevoker,
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._index = index
@@ -76,11 +76,11 @@ class Removal:
         self._pause = pause
         self._running: dict[str, asyncio.Future[None]] = {}
 
-    def running(self, lease_id: str) -> asyncio.Future[None] | None:
+    def get_running_revocation(self, lease_id: str) -> asyncio.Future[None] | None:
         """Return a future that completes with the running revocation of this lease, or None if none is running."""
         return self._running.get(lease_id)
 
-    async def wait_out(self, intents: Sequence[Lease]) -> list[Lease]:
+    async def claim_intents(self, intents: Sequence[Lease]) -> list[Lease]:
         """Claim intents, wait until nothing can still be creating their secrets, and return those that were claimed.
 
         Raises StorageError if this node cannot continue.
@@ -89,11 +89,13 @@ class Removal:
         await self._wait_for_creation(claimed)
         return claimed
 
-    async def remove(self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False) -> Results:
+    async def revoke_batch(
+        self, leases: Iterable[Lease], *, exactly: bool = False, has_waited: bool = False
+    ) -> Results:
         """Revoke the secrets of leases of one mount and kind, and delete the leases that were revoked.
 
         Skips leases that are already being revoked and, with `exactly`, leases that have changed since they were read.
-        `has_waited` means that the intents came from `wait_out`. Raises StorageError if this node cannot continue.
+        `has_waited` means that the intents came from `claim_intents`. Raises StorageError if this node cannot continue.
         """
         seen = [lease for lease in leases if lease.id not in self._running]
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -104,21 +106,21 @@ class Removal:
             if not has_waited:
                 await self._wait_for_creation(current)
             errors = await self._revoke_secrets(current)
-            await self.forget(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
+            await self.delete_revoked(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
             # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
             refused = [
                 lease
                 for lease, error in zip(current, errors, strict=True)
-                if error is not None and not isinstance(error, OUTAGES) and lease.id in before
+                if error is not None and not isinstance(error, OUTAGE_ERRORS) and lease.id in before
             ]
             await self._restore_due_times(refused, before)
         finally:
             for lease in seen:
                 del self._running[lease.id]
-            self._index.forget(seen)
+            self._index.evict_cached(seen)
             done.set_result(None)
         for error in errors:
-            if error is not None and stops_node(error):
+            if error is not None and is_fatal_error(error):
                 raise error
         return {lease.id: error for lease, error in zip(current, errors, strict=True)}
 
@@ -131,7 +133,7 @@ class Removal:
         current: list[Lease] = []
 
         def claim(tx: Transaction, known: Lease) -> None:
-            lease = self._index.stored(tx, known.id)
+            lease = self._index.get_in_transaction(tx, known.id)
             if lease is None or (exactly and lease is not known and lease != known):
                 return
             if lease.making is not None:
@@ -144,7 +146,7 @@ class Removal:
                 self._index.put(tx, lease, before[lease.id])
             current.append(lease)
 
-        await self.change(seen, claim)
+        await self.apply_paced(seen, claim)
         return current
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
@@ -157,10 +159,10 @@ class Removal:
         """Restore the previous due times of leases whose secrets could not be revoked."""
 
         def leave(tx: Transaction, lease: Lease) -> None:
-            if self._index.stored(tx, lease.id) == lease:
+            if self._index.get_in_transaction(tx, lease.id) == lease:
                 self._index.put(tx, before[lease.id], lease)
 
-        await self.change(refused, leave)
+        await self.apply_paced(refused, leave)
 
     # --- engines
 
@@ -168,7 +170,7 @@ class Removal:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
         if len(leases) > 1:
             try:
-                async with asyncio.timeout(REMOVAL_SECONDS_MAX):
+                async with asyncio.timeout(REVOCATION_TIMEOUT_SECONDS):
                     if await self._secrets.revoke_together(leases):
                         return [None] * len(leases)
             except (SystemUnreachable, ConnectionError) as error:
@@ -179,7 +181,7 @@ class Removal:
 
     async def _attempt_revocation(self, lease: Lease) -> Exception | None:
         try:
-            async with asyncio.timeout(REMOVAL_SECONDS_MAX):
+            async with asyncio.timeout(REVOCATION_TIMEOUT_SECONDS):
                 await self._secrets.revoke(lease)
         except Exception as error:  # noqa: BLE001  -- an engine may fail in any way; the lease is retried
             return error
@@ -187,7 +189,7 @@ class Removal:
 
     # --- storing the outcome
 
-    async def forget(self, lease_ids: Iterable[str], *, force: bool = False) -> None:
+    async def delete_revoked(self, lease_ids: Iterable[str], *, force: bool = False) -> None:
         """Delete revoked leases. An intent that needs a second revocation is rescheduled instead.
 
         With `force` no engine is called, not even to delete its stored records for the secrets.
@@ -196,7 +198,7 @@ class Removal:
         def forget(tx: Transaction, lease_ids: Sequence[str]) -> None:
             gone = []
             for lease_id in lease_ids:
-                lease = self._index.stored(tx, lease_id)
+                lease = self._index.get_in_transaction(tx, lease_id)
                 if lease is None:
                     continue
                 if lease.making is not None and lease.making.again_seconds:
@@ -204,22 +206,22 @@ class Removal:
                     making = replace(lease.making, again_seconds=0.0)
                     self._index.put(tx, replace(lease, making=making, due=due, is_held=False), lease)
                 else:
-                    self._index.drop(tx, lease)
+                    self._index.delete(tx, lease)
                     gone.append(lease)
             if gone and not force:
-                self._secrets.drop(tx, gone)
+                self._secrets.delete_records(tx, gone)
 
         await self._change_in_slices(list(lease_ids), forget)
 
-    async def failed(self, errors: Mapping[str, str]) -> None:
+    async def record_failures(self, errors: Mapping[str, str]) -> None:
         """Record the errors of failed revocations, and schedule their retries."""
 
         def note(tx: Transaction, lease_id: str) -> None:
-            lease = self._index.stored(tx, lease_id)
+            lease = self._index.get_in_transaction(tx, lease_id)
             if lease is None:
                 return
             attempts = lease.attempts + 1
-            due, is_irrevocable = retry_at(attempts, self._now())
+            due, is_irrevocable = compute_retry(attempts, self._now())
             changed = replace(
                 lease,
                 attempts=attempts,
@@ -230,21 +232,21 @@ class Removal:
             )
             self._index.put(tx, changed, lease)
 
-        await self.change(list(errors), note)
+        await self.apply_paced(list(errors), note)
 
-    async def hold(self, leases: Iterable[Lease]) -> None:
+    async def mark_held(self, leases: Iterable[Lease]) -> None:
         """Mark leases as held until their system can take them. This costs one write per lease and hour."""
         now, held = self._now(), list(leases)
 
         def hold(tx: Transaction, known: Lease) -> None:
-            lease = self._index.stored(tx, known.id)
+            lease = self._index.get_in_transaction(tx, known.id)
             if lease is not None and not (lease.is_held and lease.due > now):
                 self._index.put(tx, replace(lease, is_held=True, due=now + HELD_SECONDS), lease)
 
-        await self.change(held, hold)
-        self._index.forget(held)
+        await self.apply_paced(held, hold)
+        self._index.evict_cached(held)
 
-    async def change(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
+    async def apply_paced(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
         """Apply `change` to each item, in paced transactions."""
 
         def each(tx: Transaction, items: Sequence[T]) -> None:
@@ -255,10 +257,10 @@ class Removal:
 
     async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
         """Apply `change` to slices of the items, yielding to requests between slices."""
-        commits = Commits(self._index.turns)
-        for start in range(0, len(items), SLICE):
-            await commits.turn()
+        commits = CommitPipeline(self._index.turns)
+        for start in range(0, len(items), SLICE_SIZE):
+            await commits.wait_for_slot()
             with self._index.view.transaction() as tx:
-                change(tx, items[start : start + SLICE])
+                change(tx, items[start : start + SLICE_SIZE])
             commits.add(tx)
         await commits.finish()

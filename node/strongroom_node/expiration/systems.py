@@ -7,18 +7,18 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import LeaseIndex, system_key
-from strongroom_node.expiration.key_scan import AWAITED, number_of
-from strongroom_node.expiration.lease import UNREADABLE, Lease
+from strongroom_node.expiration.index import LeaseIndex, build_system_key
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
+from strongroom_node.expiration.lease import DECODE_ERRORS, Lease
 from strongroom_node.expiration.queue import SystemQueue
-from strongroom_node.expiration.revocation import OUTAGES, Removal, Results
+from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
-HOLD_BATCH: Final = 256
+HOLD_BATCH_SIZE: Final = 256
 """Leases that are marked as held in one batch."""
 
-PATIENCE_SECONDS: Final = 30.0
+CAPACITY_WAIT_SECONDS: Final = 30.0
 """The total time that one scan may wait for busy but responsive systems.
 
 Holding a lease in the store costs more than revoking it, so a system that barely keeps up would fall further behind
@@ -28,7 +28,7 @@ with each held lease. The wait is limited because it delays the leases of other 
 QUICK_SECONDS: Final = 0.25
 """A responsive system completes a batch within this time. The scan stops waiting for one that does not."""
 
-LOG_SECONDS: Final = 60.0
+LOG_INTERVAL_SECONDS: Final = 60.0
 """Between two log messages about one system that is unreachable or behind."""
 
 LAG_SECONDS_MAX: Final = 30.0
@@ -37,13 +37,13 @@ LAG_SECONDS_MAX: Final = 30.0
 _log = structlog.get_logger("expiration")
 
 
-class Systems:
+class RevocationQueues:
     """Revokes due leases, with one task per external system. `now` returns Unix seconds.
 
     No state is lost with this object: each lease stays in the due index until it is deleted.
     """
 
-    def __init__(self, index: LeaseIndex, removal: Removal, now: Callable[[], float]) -> None:
+    def __init__(self, index: LeaseIndex, removal: LeaseRevoker, now: Callable[[], float]) -> None:
         self._index = index
         self._removal = removal
         self._now = now
@@ -51,22 +51,22 @@ class Systems:
         self.running = BackgroundTasks()
         self._known: set[str] = set()
         self._waited: set[str] = set()  # IDs of intents that can be revoked without waiting again
-        self._patience = PATIENCE_SECONDS
+        self._patience = CAPACITY_WAIT_SECONDS
         self._has_removed = asyncio.Event()
 
-    def knows(self, lease_id: str) -> bool:
+    def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease is queued here or is being revoked."""
-        return lease_id in self._known or self._removal.running(lease_id) is not None
+        return lease_id in self._known or self._removal.get_running_revocation(lease_id) is not None
 
-    def offer(self, lease: Lease) -> bool:
+    def try_enqueue(self, lease: Lease) -> bool:
         """Queue a due lease. Return False if it has to be held in the store instead."""
         queue = self._queues.setdefault(_get_system_key(lease), SystemQueue())
-        if not queue.has_room:
+        if not queue.has_capacity:
             return False
         self._enqueue_lease(queue, lease)
         return True
 
-    async def offer_soon(self, lease: Lease) -> bool:
+    async def enqueue_with_wait(self, lease: Lease) -> bool:
         """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
         if self._patience <= 0:
             return False
@@ -75,59 +75,59 @@ class Systems:
         self._start_worker(key, queue)
         try:
             async with asyncio.timeout(QUICK_SECONDS):
-                while not queue.has_room and not queue.is_away:
+                while not queue.has_capacity and not queue.is_unreachable:
                     self._has_removed.clear()
                     await self._has_removed.wait()
         except TimeoutError:
             self._patience = 0.0
         self._patience -= time.monotonic() - began
-        return self.offer(lease)
+        return self.try_enqueue(lease)
 
     def _enqueue_lease(self, queue: SystemQueue, lease: Lease) -> None:
         queue.waiting[lease.id] = lease
         self._known.add(lease.id)
 
-    async def waiting(self, key: str) -> int:
+    async def count_due(self, key: str) -> int:
         """Return the number of due leases, queued or held, for the system with this key."""
-        held = await self._held(key)
+        held = await self._count_held(key)
         queue = self._queues.get(key)
         return held + (0 if queue is None else len(queue.waiting))
 
-    async def _held(self, key: str) -> int:
-        return await number_of(self._index.view, f"held/{key}", AWAITED)
+    async def _count_held(self, key: str) -> int:
+        return await count_keys(self._index.view, f"held/{key}", FOREGROUND_DELAY_FACTOR)
 
-    async def hold(self, leases: Iterable[Lease]) -> None:
+    async def hold_leases(self, leases: Iterable[Lease]) -> None:
         """Hold leases in the store until their system has capacity for them."""
         everything = list(leases)
-        for start in range(0, len(everything), HOLD_BATCH):
-            await self._removal.hold(everything[start : start + HOLD_BATCH])
+        for start in range(0, len(everything), HOLD_BATCH_SIZE):
+            await self._removal.mark_held(everything[start : start + HOLD_BATCH_SIZE])
 
-    def begin(self) -> None:
+    def start_workers(self) -> None:
         """Start a task for every system that has work and no running task."""
         for name in self._index.view.list_page("held"):
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
-        self._patience = PATIENCE_SECONDS
+        self._patience = CAPACITY_WAIT_SECONDS
 
     def _start_worker(self, key: str, queue: SystemQueue) -> None:
-        if key not in self.running and queue.wanted(self._now()):
-            self.running.begin(key, self._work(key, queue))
+        if key not in self.running and queue.get_batch_size(self._now()):
+            self.running.begin(key, self._drain_queue(key, queue))
 
-    def next_at(self) -> float | None:
+    def get_next_probe_time(self) -> float | None:
         """Return the time of the next probe of an unreachable system, or None if all are reachable."""
-        return min((queue.probe_at for queue in self._queues.values() if queue.is_away), default=None)
+        return min((queue.probe_at for queue in self._queues.values() if queue.is_unreachable), default=None)
 
     # --- one system
 
-    async def _work(self, key: str, queue: SystemQueue) -> None:
+    async def _drain_queue(self, key: str, queue: SystemQueue) -> None:
         """Revoke due leases until none are left or the system is unreachable."""
         is_empty = False
         try:
-            while queue.wanted(self._now()):
+            while queue.get_batch_size(self._now()):
                 if not queue.waiting:
                     await self._refill_queue(key, queue)
-                batch = queue.take(self._now())
+                batch = queue.take_batch(self._now())
                 if not batch:
                     is_empty = True
                     break
@@ -136,9 +136,9 @@ class Systems:
                     if not (batch := [lease for lease in batch if not self._must_wait(lease)]):
                         continue
                 try:
-                    await self._index.turns.next()
+                    await self._index.turns.wait_for_slot()
                     await self._log_lag(key, queue, batch)
-                    results = await self._removal.remove(batch, exactly=True, has_waited=True)
+                    results = await self._removal.revoke_batch(batch, exactly=True, has_waited=True)
                 finally:
                     self._known.difference_update(lease.id for lease in batch)
                 if not results:
@@ -164,17 +164,17 @@ class Systems:
         Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
         """
         try:
-            self._waited.update(lease.id for lease in await self._removal.wait_out(intents))
-            self._index.wake()
+            self._waited.update(lease.id for lease in await self._removal.claim_intents(intents))
+            self._index.notify_due()
         except StorageError as error:
             _log.warning("expiration paused", error=type(error).__name__)
         finally:
             self._known.difference_update(lease.id for lease in intents)
-            self._index.forget(intents)
+            self._index.evict_cached(intents)
 
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
         """Load held leases from the store into the queue. An unreadable lease is left to its entry in the due index."""
-        limit = queue.wanted(self._now())
+        limit = queue.get_batch_size(self._now())
         folder, view = f"held/{key}", self._index.view
         names = view.walk(folder, queue.cursor, limit) or view.walk(folder, "", limit)
         queue.cursor = names[-1] if names else ""
@@ -182,12 +182,12 @@ class Systems:
         for name in names:
             lease_id = (view.get(f"{folder}/{name}") or b"").decode()
             try:
-                lease = self._index.lease(lease_id) if lease_id else None
-            except UNREADABLE:
+                lease = self._index.get_lease(lease_id) if lease_id else None
+            except DECODE_ERRORS:
                 lease = None
             if lease is None or not lease.is_held:
                 lost.append(name)
-            elif not self.knows(lease.id):
+            elif not self.has_lease(lease.id):
                 self._enqueue_lease(queue, lease)
         if lost:
             with view.transaction() as tx:
@@ -197,15 +197,15 @@ class Systems:
 
     async def _record_results(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
         """Store the outcome of a batch. If every lease in it hit an outage, mark the system as unreachable."""
-        silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGES)}
+        silent = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGE_ERRORS)}
         self._waited -= results.keys() - silent
         if silent and len(silent) == len(results):
-            queue.silent(self._now())
-            await self.hold([lease for lease in batch if lease.id in silent])
-            await self.hold(queue.waiting.values())
+            queue.record_unreachable(self._now())
+            await self.hold_leases([lease for lease in batch if lease.id in silent])
+            await self.hold_leases(queue.waiting.values())
             await self._log_outage(queue, batch[0], next(iter(results.values())))
             return
-        queue.answered()
+        queue.record_reachable()
         errors = {lease_id: error for lease_id, error in results.items() if error is not None}
         if errors:
             lease_id, error = next(iter(errors.items()))
@@ -216,7 +216,7 @@ class Systems:
                 mount=batch[0].mount,
                 error=type(error).__name__,
             )
-            await self._removal.failed(
+            await self._removal.record_failures(
                 {lease_id: f"failed to revoke entry: {error}" for lease_id, error in errors.items()}
             )
 
@@ -225,29 +225,29 @@ class Systems:
         now = self._now()
         expiries = [lease.expire_time for lease in batch if lease.making is None and not lease.attempts]
         lag = now - min(expiries, default=now)
-        if lag > LAG_SECONDS_MAX and not queue.is_away and now - queue.lag_logged_at >= LOG_SECONDS:
+        if lag > LAG_SECONDS_MAX and not queue.is_unreachable and now - queue.lag_logged_at >= LOG_INTERVAL_SECONDS:
             queue.lag_logged_at = now
             _log.warning(
                 "revocation is behind, expired credentials still exist",
                 mount=batch[0].mount,
                 system=batch[0].system,
-                number=len(batch) + await self.waiting(key),
+                number=len(batch) + await self.count_due(key),
                 seconds=round(lag),
             )
 
     async def _log_outage(self, queue: SystemQueue, lease: Lease, error: Exception | None) -> None:
         now = self._now()
-        if now - queue.logged_at >= LOG_SECONDS:
+        if now - queue.logged_at >= LOG_INTERVAL_SECONDS:
             queue.logged_at = now
             _log.warning(
                 "system away, leases wait for it",
                 mount=lease.mount,
                 system=lease.system,
-                number=await self._held(_get_system_key(lease)),
+                number=await self._count_held(_get_system_key(lease)),
                 seconds=round(now - queue.away_since),
                 error=type(error).__name__,
             )
 
 
 def _get_system_key(lease: Lease) -> str:
-    return system_key(lease.mount_accessor, lease.system)
+    return build_system_key(lease.mount_accessor, lease.system)

@@ -13,25 +13,25 @@ import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import LeaseIndex, due_key, parse_due
-from strongroom_node.expiration.lease import UNREADABLE
+from strongroom_node.expiration.index import LeaseIndex, build_due_key, parse_due_key
+from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.queue import RETRY_SECONDS_FIRST
-from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGES, stops_node
+from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_ERRORS, is_fatal_error
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
 
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 
-AT_ONCE_MAX: Final = 8
+CONCURRENT_TASKS_MAX: Final = 8
 """Maximum concurrent tasks for one system. Most systems serialize changes anyway."""
 
-BUSY_SECONDS: Final = 10.0
-AWAY_SECONDS: Final = 60.0
+BUSY_RETRY_SECONDS: Final = 10.0
+UNREACHABLE_RETRY_SECONDS: Final = 60.0
 """How long a task is postponed if its system is busy, or unreachable."""
 
-TAKE_OVER_SECONDS: Final = 10.0
+TAKEOVER_DELAY_SECONDS: Final = 10.0
 """How long a newly active node delays tasks.
 
 The previous active node may still be finishing a change that it started. See `sdk/tasks.py`.
@@ -47,17 +47,17 @@ encode_task: Final = msgpack.Encoder().encode
 decode_task: Final = msgpack.Decoder(Task).decode
 
 
-def retry_seconds(attempts: int) -> float:
+def compute_retry_delay(attempts: int) -> float:
     """Return the retry delay after `attempts` failures (1 or more): 10, 20, 40 seconds and so on, up to an hour."""
     return min(RETRY_SECONDS_MAX, RETRY_SECONDS_FIRST * 2.0 ** min(attempts - 1, 10))
 
 
-def task_key(accessor: str, kind: str, name: str) -> str:
+def build_task_key(accessor: str, kind: str, name: str) -> str:
     """Return the storage key of a task."""
     return f"{accessor}/{kind}/{name}"
 
 
-class Tasks:
+class TaskStore:
     """The task store. Writes join the caller's transaction, whatever its view."""
 
     def __init__(self, index: LeaseIndex) -> None:
@@ -73,19 +73,19 @@ class Tasks:
         own = tx.at(self.view)
         before = own.get("task/" + key)
         if before is not None:
-            own.delete("when/" + due_key(decode_task(before).at, key))
+            own.delete("when/" + build_due_key(decode_task(before).at, key))
         if task is None:
             own.delete("task/" + key)
             return
         own.put("task/" + key, encode_task(task))
-        own.put("when/" + due_key(task.at, key), b"")
-        self._index.wake(task.at)
+        own.put("when/" + build_due_key(task.at, key), b"")
+        self._index.notify_due(task.at)
 
 
 class TaskRunner:
     """Runs due tasks through their engines. `now` returns Unix seconds."""
 
-    def __init__(self, tasks: Tasks, run: RunTask, now: Callable[[], float]) -> None:
+    def __init__(self, tasks: TaskStore, run: RunTask, now: Callable[[], float]) -> None:
         self.running = BackgroundTasks()
         self._tasks = tasks
         self._run = run
@@ -93,41 +93,41 @@ class TaskRunner:
         self._busy: Counter[str] = Counter()
         self._begins_at = 0.0
 
-    def take_over(self) -> None:
+    def on_became_active(self) -> None:
         """Start the takeover delay, because this node has become active."""
-        self._begins_at = self._now() + TAKE_OVER_SECONDS
+        self._begins_at = self._now() + TAKEOVER_DELAY_SECONDS
 
-    async def scan(self) -> float | None:
+    async def start_due_tasks(self) -> float | None:
         """Start the due tasks, and return the next due time, or None."""
         if self._now() < self._begins_at:
             return self._begins_at
         after = ""
-        while entries := self._tasks.view.walk("when", after, PAGE):
+        while entries := self._tasks.view.walk("when", after, PAGE_SIZE):
             moved: dict[str, Task | None] = {}
             for entry in entries:
-                at, key = parse_due(entry)
+                at, key = parse_due_key(entry)
                 if at > self._now():
                     await self._reschedule_tasks(moved)
                     return at
                 if key not in self.running:
-                    self._begin(entry, key, moved)
+                    self._start_task(entry, key, moved)
             await self._reschedule_tasks(moved)
             after = entries[-1]
         return None
 
-    def _begin(self, entry: str, key: str, moved: dict[str, Task | None]) -> None:
+    def _start_task(self, entry: str, key: str, moved: dict[str, Task | None]) -> None:
         """Start a task, or record in `moved` that its entry is postponed or stale."""
         try:
             task = self._tasks.get(key)
-        except UNREADABLE:
+        except DECODE_ERRORS:
             _log.error("record of a task cannot be read", task=key)
             task = None
-        if task is None or due_key(task.at, key) != entry:
+        if task is None or build_due_key(task.at, key) != entry:
             moved[entry] = None
             return
         system = f"{key.split('/', 1)[0]}/{task.system}"
-        if self._busy[system] >= AT_ONCE_MAX:
-            moved[entry] = replace(task, at=self._now() + BUSY_SECONDS)
+        if self._busy[system] >= CONCURRENT_TASKS_MAX:
+            moved[entry] = replace(task, at=self._now() + BUSY_RETRY_SECONDS)
             return
         self._busy[system] += 1
         self.running.begin(key, self._run_task(key, task, system))
@@ -141,7 +141,7 @@ class TaskRunner:
                 if task is None:
                     tx.delete("when/" + entry)
                 else:
-                    self._tasks.put(tx, parse_due(entry)[1], task)
+                    self._tasks.put(tx, parse_due_key(entry)[1], task)
         await tx.commit()
 
     async def _run_task(self, key: str, task: Task, system: str) -> None:
@@ -151,14 +151,16 @@ class TaskRunner:
             try:
                 at = await self._run(accessor, kind, name)
                 after = None if at is None else Task(at=at, system=task.system)
-            except OUTAGES as error:
-                after = replace(task, at=self._now() + AWAY_SECONDS, error=str(error)[:ERROR_CHARACTERS_MAX])
+            except OUTAGE_ERRORS as error:
+                after = replace(
+                    task, at=self._now() + UNREACHABLE_RETRY_SECONDS, error=str(error)[:ERROR_CHARACTERS_MAX]
+                )
             except Exception as error:  # an engine may fail in any way; the task is retried
-                if stops_node(error):
+                if is_fatal_error(error):
                     raise
                 attempts = task.attempts + 1
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
-                at, text = self._now() + retry_seconds(attempts), str(error)[:ERROR_CHARACTERS_MAX]
+                at, text = self._now() + compute_retry_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
                 after = replace(task, at=at, attempts=attempts, error=text)
             await self._store_outcome(key, task, after)
         except StorageError as error:

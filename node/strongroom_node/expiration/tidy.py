@@ -6,13 +6,13 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import LeaseIndex, due_key
-from strongroom_node.expiration.lease import UNREADABLE, decode_lease
+from strongroom_node.expiration.index import LeaseIndex, build_due_key
+from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.transaction import Transaction
 
-PAGE: Final = 32
+PAGE_SIZE: Final = 32
 """Records read without yielding. The tidy yields to requests after each page, even if it changed nothing."""
 
 _log = structlog.get_logger("expiration")
@@ -29,20 +29,20 @@ class LeaseTidy:
     async def run(self) -> int:
         """Scan all leases once, and return the number of records that were removed or repaired."""
         changed, after = 0, ""
-        while lease_ids := self._index.view.walk("id", after, PAGE):
+        while lease_ids := self._index.view.walk("id", after, PAGE_SIZE):
             orphaned: list[str] = []
             with self._index.view.transaction() as tx:
                 for lease_id in lease_ids:
                     try:
                         changed += self._check_lease(tx, lease_id, orphaned)
-                    except UNREADABLE:
+                    except DECODE_ERRORS:
                         _log.error("record cannot be read, left as it is", lease_id=lease_id)
             await tx.commit()
             if orphaned:
                 await self._leases.revoke_later(*orphaned)
             await asyncio.sleep(0)
             after = lease_ids[-1]
-        return changed + await self._links()
+        return changed + await self._repair_token_index()
 
     def _check_lease(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
         """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
@@ -58,17 +58,17 @@ class LeaseTidy:
         if lease.token and not lease.is_irrevocable and not self._tokens.is_stored(tx, lease.token):
             orphaned.append(lease_id)
             return 1
-        if lease.due and tx.get("due/" + due_key(lease.due, lease_id)) is None:
+        if lease.due and tx.get("due/" + build_due_key(lease.due, lease_id)) is None:
             self._index.set_due(tx, lease_id, 0.0, lease.due)
             return 1
         return 0
 
-    async def _links(self) -> int:
+    async def _repair_token_index(self) -> int:
         removed, after = 0, ""
-        while names := self._index.view.walk("token", after, PAGE):
+        while names := self._index.view.walk("token", after, PAGE_SIZE):
             with self._index.view.transaction() as tx:
                 for name in names:
-                    with suppress(*UNREADABLE):
+                    with suppress(*DECODE_ERRORS):
                         lease_id = (tx.get("token/" + name) or b"").decode()
                         if not lease_id or tx.get("id/" + lease_id) is None:
                             tx.delete("token/" + name)

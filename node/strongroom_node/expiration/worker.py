@@ -7,24 +7,24 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import Due, LeaseIndex, due_key
-from strongroom_node.expiration.lease import UNREADABLE
+from strongroom_node.expiration.index import DueEntry, LeaseIndex, build_due_key
+from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.expiration.queue import plan
-from strongroom_node.expiration.systems import Systems
+from strongroom_node.expiration.queue import plan_revocations
+from strongroom_node.expiration.systems import RevocationQueues
 from strongroom_node.expiration.tasks import TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
-from strongroom_node.tokens.record import due_name
+from strongroom_node.tokens.record import build_due_name
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
 
-BATCH: Final = 8
+BATCH_SIZE: Final = 8
 """Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
 ROUND_SECONDS: Final = 0.2
 """Minimum interval between rounds, so that nearby expiries share a commit. Expiry is still enforced immediately."""
 
-DAMAGED_SECONDS: Final = 3600.0
+CORRUPT_RETRY_SECONDS: Final = 3600.0
 
 IDLE_SECONDS_MAX: Final = 30.0
 """The maximum interval between scans, in case a commit took longer than the TTL of the lease that it created."""
@@ -43,7 +43,7 @@ class ExpirationWorker:
         self._index = index
         self._tasks = tasks
         self._now = now
-        self.systems = Systems(index, leases.removal, now)
+        self.systems = RevocationQueues(index, leases.removal, now)
         self._tidy = LeaseTidy(leases, tokens, index)
         self._wake = asyncio.Event()
         self._sleeps_until = float("-inf")
@@ -52,8 +52,8 @@ class ExpirationWorker:
 
     async def run(self) -> None:
         """Run until canceled. After a storage error, the round is retried a second later."""
-        self._index.listen(self._on_entry_added)
-        self.take_over()
+        self._index.set_listener(self._on_entry_added)
+        self.on_became_active()
         has_retried = False
         try:
             while True:
@@ -67,7 +67,7 @@ class ExpirationWorker:
                         # The first release abandoned such leases permanently, often because of an outage.
                         await self._index.retry_irrevocable(lambda lease: not lease.due, self._now())
                         has_retried = True
-                    next_at = await self.scan()
+                    next_at = await self.scan_due()
                     await self._run_pending_tidies()
                 except StorageError as error:
                     _log.warning("expiration paused", error=type(error).__name__)
@@ -75,12 +75,12 @@ class ExpirationWorker:
                 await self._sleep_until_due(next_at)
                 await asyncio.sleep(max(0.0, began + ROUND_SECONDS - time.monotonic()))
         finally:
-            self._index.listen(None)
+            self._index.set_listener(None)
             await self.stop()
 
-    def take_over(self) -> None:
+    def on_became_active(self) -> None:
         """Start the takeover delay for tasks, because this node has become active."""
-        self._tasks.take_over()
+        self._tasks.on_became_active()
 
     async def stop(self) -> None:
         """Cancel running revocations and tasks. Nothing is lost, because they stay due."""
@@ -95,17 +95,17 @@ class ExpirationWorker:
         self._wake.set()
         return True
 
-    async def sweep(self) -> float | None:
+    async def revoke_all_due(self) -> float | None:
         """Revoke everything that is due and wait for completion. Return the next due time, or None.
 
         Unlike this method, `run` does not wait for external systems.
         """
         while True:
-            next_at = await self.scan()
+            next_at = await self.scan_due()
             if not (await self.systems.running.join() or await self._tasks.running.join()):
                 return next_at
 
-    async def scan(self) -> float | None:
+    async def scan_due(self) -> float | None:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None
         while True:
@@ -113,8 +113,8 @@ class ExpirationWorker:
             if not ended or ended == first:
                 break  # a repeated entry could not even be rescheduled
             first = ended  # the leases of the revoked tokens are now due
-        self.systems.begin()
-        times = (next_at, self.systems.next_at(), await self._tasks.scan())
+        self.systems.start_workers()
+        times = (next_at, self.systems.get_next_probe_time(), await self._tasks.start_due_tasks())
         return min((at for at in times if at is not None), default=None)
 
     async def _process_due_entries(self) -> tuple[str, float | None]:
@@ -122,7 +122,7 @@ class ExpirationWorker:
         first, after = "", ""
         while True:
             now = self._now()
-            found = plan(self._index.page(BATCH + 1, now, after), now, BATCH)
+            found = plan_revocations(self._index.list_due(BATCH_SIZE + 1, now, after), now, BATCH_SIZE)
             tokens = [due for due in found.due if due.token]
             await self._revoke_due_tokens(tokens)
             await self._queue_due_secrets([due for due in found.due if not due.token])
@@ -130,19 +130,19 @@ class ExpirationWorker:
             if found.is_complete:
                 return first, found.next_at
             after = found.due[-1].key
-            await self._index.turns.next()
+            await self._index.turns.wait_for_slot()
 
     # --- tokens
 
-    async def _revoke_due_tokens(self, dues: list[Due]) -> None:
+    async def _revoke_due_tokens(self, dues: list[DueEntry]) -> None:
         stale, ended, damaged = [], [], []
         for due in dues:
             try:
-                entry = self._tokens.stored(due.token)
-            except UNREADABLE:
+                entry = self._tokens.get_stored(due.token)
+            except DECODE_ERRORS:
                 damaged.append(due)
                 continue
-            if entry is None or not entry.due or due_key(entry.due, due_name(entry)) != due.key:
+            if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due.key:
                 stale.append(due)
             elif entry.revoked == "spare":
                 await self._tokens.revoke_orphan(due.token)
@@ -150,47 +150,47 @@ class ExpirationWorker:
                 ended.append(due)
         await self._delete_stale_entries(stale)
         if ended:
-            await self._index.turns.next()
+            await self._index.turns.wait_for_slot()
         try:
             await self._tokens.revoke(*(due.token for due in ended))
-        except UNREADABLE:
+        except DECODE_ERRORS:
             for due in ended:
                 try:
                     await self._tokens.revoke(due.token)
-                except UNREADABLE:
+                except DECODE_ERRORS:
                     damaged.append(due)
         await self._postpone_corrupt_entries(damaged)
 
     # --- secrets
 
-    async def _queue_due_secrets(self, dues: list[Due]) -> None:
+    async def _queue_due_secrets(self, dues: list[DueEntry]) -> None:
         stale, held, damaged = [], [], []
         for due in dues:
-            if self.systems.knows(due.lease_id):
+            if self.systems.has_lease(due.lease_id):
                 continue
             try:
-                lease = self._index.lease(due.lease_id)
-            except UNREADABLE:
+                lease = self._index.get_lease(due.lease_id)
+            except DECODE_ERRORS:
                 damaged.append(due)
                 continue
-            if lease is None or not lease.due or due_key(lease.due, lease.id) != due.key:
+            if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due.key:
                 stale.append(due)
-            elif not self.systems.offer(lease) and not await self.systems.offer_soon(lease):
+            elif not self.systems.try_enqueue(lease) and not await self.systems.enqueue_with_wait(lease):
                 held.append(lease)
         await self._delete_stale_entries(stale)
         await self._postpone_corrupt_entries(damaged)
         if held:
-            await self.systems.hold(held)
+            await self.systems.hold_leases(held)
 
-    async def _delete_stale_entries(self, stale: list[Due]) -> None:
+    async def _delete_stale_entries(self, stale: list[DueEntry]) -> None:
         if not stale:
             return
         with self._index.view.transaction() as tx:
             for due in stale:
-                self._index.forget_due(tx, due)
+                self._index.delete_due_entry(tx, due)
         await tx.commit()
 
-    async def _postpone_corrupt_entries(self, damaged: list[Due]) -> None:
+    async def _postpone_corrupt_entries(self, damaged: list[DueEntry]) -> None:
         """Postpone entries whose records are corrupt, so that they do not block other revocations.
 
         Once a record has been restored, `sys/leases/tidy` returns its lease to the correct due time.
@@ -200,8 +200,8 @@ class ExpirationWorker:
         with self._index.view.transaction() as tx:
             for due in damaged:
                 _log.error("record cannot be read, revocation put off", lease_id=due.lease_id)
-                self._index.forget_due(tx, due)
-                self._index.set_due(tx, due.lease_id, 0.0, self._now() + DAMAGED_SECONDS, due.token)
+                self._index.delete_due_entry(tx, due)
+                self._index.set_due(tx, due.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due.token)
         await tx.commit()
 
     # --- waiting

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import CORSSettings
 from strongroom_node.http.wire.head import RequestHead
@@ -22,7 +22,9 @@ class CORSDecision:
         self.preflight = preflight
 
 
-def evaluate_cors(parts: Parts, listener: CORSSettings | None, origin: str, head: RequestHead) -> CORSDecision | None:
+def evaluate_cors(
+    parts: Components, listener: CORSSettings | None, origin: str, head: RequestHead
+) -> CORSDecision | None:
     """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
 
     The listener's own settings take precedence.

@@ -106,7 +106,9 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     if joining is None:
         raise WireError(400, "raft storage is not in use")
     was_member = core.keeper.is_initialized
-    answer = build_json_response(await joining.answer(decode_small_body(body, head.headers.get("Content-Type", ""))))
+    answer = build_json_response(
+        await joining.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
+    )
     return answer.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else answer
 
 
@@ -122,11 +124,11 @@ async def handle_ceremony(
     method = "GET" if head.method == "HEAD" else head.method
     fields = decode_small_body(body, head.headers.get("Content-Type", "")) if body else None
     was_sealed = core.keeper.is_sealed
-    result = await endpoints.answer(core.keeper, method, path, fields)
+    result = await endpoints.handle_ceremony_request(core.keeper, method, path, fields)
     if was_sealed and not core.keeper.is_sealed and core.parts.audit.is_enabled:
         opened = Request(Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1])
-        await core.parts.audit.request(opened)
-        await core.parts.audit.response(opened, None, None)
+        await core.parts.audit.audit_request(opened)
+        await core.parts.audit.audit_response(opened, None, None)
     return EncodedResponse(204) if result is None else build_json_response(result)
 
 
@@ -139,7 +141,7 @@ def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedRes
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    return build_json_response(core.traffic.in_flight())
+    return build_json_response(core.traffic.list_in_flight())
 
 
 def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedResponse:

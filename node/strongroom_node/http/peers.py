@@ -11,7 +11,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
-from strongroom_node.core.cluster.interface import Peers
+from strongroom_node.core.cluster.interface import PeerHandlers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
 from strongroom_node.ha.gateway import KIND, TERM_FIELD
 from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
@@ -91,7 +91,7 @@ class PeerRequests:
                 raise ForwardOutcomeUnknown(str(error)) from error
             raise
 
-    async def _handle_internal(self, peers: Peers, forwarded: ForwardedRequest) -> EncodedResponse:
+    async def _handle_internal(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
         match forwarded.header.get(KIND):
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)
@@ -99,7 +99,7 @@ class PeerRequests:
                 await peers.heard(forwarded.peer, forwarded.payload)
                 return EncodedResponse(204)
             case "audit":
-                await self._core.auditing.anchors.heard(forwarded.peer, forwarded.payload)
+                await self._core.auditing.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
                 return EncodedResponse(204)
             case "drill" if self._core.drills is not None:
                 await self._core.drills.receive_outcome(forwarded.payload)

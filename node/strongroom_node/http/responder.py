@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.ha.gateway import RequestRunner
 from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
 from strongroom_node.http import local
@@ -37,7 +37,7 @@ class Responder(ABC):
     Each kind of node process has its own subclass, which decides where the local endpoints are served.
     """
 
-    def __init__(self, handle: RequestRunner, parts: Parts, settings: ListenerSettings) -> None:
+    def __init__(self, handle: RequestRunner, parts: Components, settings: ListenerSettings) -> None:
         """Create a responder that passes API requests to `handle`."""
         self.handle = handle
         self.parts = parts

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import EncodedResponse
@@ -66,7 +66,7 @@ def load_assets() -> Assets:
     return Assets(plain, compressed, headers)
 
 
-def serve_ui(assets: Assets | None, head: RequestHead, parts: Parts) -> EncodedResponse | None:
+def serve_ui(assets: Assets | None, head: RequestHead, parts: Components) -> EncodedResponse | None:
     """Return the response to a request for `/` or below `/ui`, and None for any other. `assets` is None if disabled."""
     target = _TARGET.match(head.target)
     if target is None:

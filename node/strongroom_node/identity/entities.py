@@ -16,27 +16,27 @@ def get(tx: Transaction, entity_id: str) -> Entity | None:
     return tx.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
 
-def by_name(tx: Transaction, name: str) -> Entity | None:
+def get_by_name(tx: Transaction, name: str) -> Entity | None:
     """Return the entity with this name, or None."""
-    found = tx.get(keys.ENTITY_NAME + keys.name_key(name))
-    return None if found is None else get(tx, keys.split(found)[0])
+    found = tx.get(keys.ENTITY_NAME + keys.encode_name(name))
+    return None if found is None else get(tx, keys.unpack_pair(found)[0])
 
 
-def by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
+def get_by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
     """Return the entity that has this alias name on the mount, or None."""
-    found = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.name_key(name)}")
-    return None if found is None else get(tx, keys.split(found)[1])
+    found = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+    return None if found is None else get(tx, keys.unpack_pair(found)[1])
 
 
-def new(tx: Transaction, now: int, name: str = "") -> Entity:
+def build_entity(tx: Transaction, now: int, name: str = "") -> Entity:
     """Build an entity without storing it. Generate a unique name if none is provided."""
     while not name:
         made = f"entity_{random_bytes(4).hex()}"
-        name = made if by_name(tx, made) is None else ""
+        name = made if get_by_name(tx, made) is None else ""
     return Entity(id=random_uuid(), name=name, created=now, updated=now)
 
 
-def new_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: int) -> Alias:
+def build_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: int) -> Alias:
     """Build an alias without storing it."""
     return Alias(
         id=random_uuid(),
@@ -51,23 +51,23 @@ def new_alias(entity_id: str, accessor: str, mount_type: str, name: str, now: in
 
 def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
     """Write an entity and update its indexes. Raise BadRequest if another entity has its name or one of its aliases."""
-    name_key = keys.name_key(after.name)
+    name_key = keys.encode_name(after.name)
     holder = tx.get(keys.ENTITY_NAME + name_key)
-    if holder is not None and keys.split(holder)[0] != after.id:
+    if holder is not None and keys.unpack_pair(holder)[0] != after.id:
         raise BadRequest("entity name is already in use")
-    if before is not None and keys.name_key(before.name) != name_key:
-        tx.delete(keys.ENTITY_NAME + keys.name_key(before.name))
-    tx.put(keys.ENTITY_NAME + name_key, keys.pair(after.id, after.name))
+    if before is not None and keys.encode_name(before.name) != name_key:
+        tx.delete(keys.ENTITY_NAME + keys.encode_name(before.name))
+    tx.put(keys.ENTITY_NAME + name_key, keys.pack_pair(after.id, after.name))
     for alias in () if before is None else before.aliases:
         if alias not in after.aliases:
             _drop_alias(tx, alias)
     for alias in after.aliases:
         if before is None or alias not in before.aliases:
             taken = tx.get(_build_alias_key(alias))
-            if taken is not None and keys.split(taken)[0] != alias.id:
+            if taken is not None and keys.unpack_pair(taken)[0] != alias.id:
                 raise BadRequest("alias is already in use by another entity")
             tx.put(keys.ALIAS + alias.id, alias.owner.encode())
-            tx.put(_build_alias_key(alias), keys.pair(alias.id, alias.owner))
+            tx.put(_build_alias_key(alias), keys.pack_pair(alias.id, alias.owner))
     tx.put(keys.ENTITY + after.id, encode(after))
 
 
@@ -75,10 +75,10 @@ def delete(tx: Transaction, entity: Entity) -> None:
     """Delete an entity with its aliases and group memberships. The entity's tokens become unusable."""
     for alias in entity.aliases:
         _drop_alias(tx, alias)
-    groups.leave_all(tx, entity.id)
+    groups.remove_all_memberships(tx, entity.id)
     for merged in entity.merged:
         tx.delete(keys.ENTITY_MERGED + merged)
-    tx.delete(keys.ENTITY_NAME + keys.name_key(entity.name))
+    tx.delete(keys.ENTITY_NAME + keys.encode_name(entity.name))
     tx.delete(keys.ENTITY + entity.id)
 
 
@@ -92,7 +92,7 @@ def put_alias(tx: Transaction, entity: Entity, alias: Alias, now: int) -> Entity
     return after
 
 
-def drop_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> Entity:
+def remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> Entity:
     """Remove an alias from an entity."""
     kept = tuple(alias for alias in entity.aliases if alias.id != alias_id)
     after = msgspec.structs.replace(entity, aliases=kept, updated=now)
@@ -109,8 +109,8 @@ def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: froz
     before = target
     for source in sources:
         aliases = _merge_aliases(target, source, keep, now)
-        for group_id in groups.direct(tx, source.id):
-            groups.join(tx, group_id, target.id)
+        for group_id in groups.list_direct_groups(tx, source.id):
+            groups.add_member(tx, group_id, target.id)
         delete(tx, source)
         merged = (*target.merged, source.id, *source.merged)
         for source_id in (source.id, *source.merged):
@@ -138,7 +138,7 @@ def _merge_aliases(target: Entity, source: Entity, keep: frozenset[str], now: in
 
 
 def _build_alias_key(alias: Alias) -> str:
-    return f"{keys.ALIAS_NAME}{alias.mount_accessor}/{keys.name_key(alias.name)}"
+    return f"{keys.ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
 
 
 def _drop_alias(tx: Transaction, alias: Alias) -> None:

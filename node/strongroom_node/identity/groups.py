@@ -21,14 +21,14 @@ the limit, and so do the groups that an auth method reports: skipping some would
 """
 
 
-class Lists(Protocol):
+class IndexReader(Protocol):
     """The subset of a view or transaction that is needed to read an index."""
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List the names under a path."""
 
 
-class Reads(Lists, Protocol):
+class RecordReader(IndexReader, Protocol):
     """The subset of a view or transaction that is needed to read records."""
 
     def get(self, path: str) -> bytes | None:
@@ -38,80 +38,80 @@ class Reads(Lists, Protocol):
         """Return the decoded value stored at a path."""
 
 
-def get(source: Reads, group_id: str) -> Group | None:
+def get(source: RecordReader, group_id: str) -> Group | None:
     """Return a group by ID, as the view or transaction sees it."""
     return source.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
 
-def by_name(tx: Transaction, name: str) -> Group | None:
+def get_by_name(tx: Transaction, name: str) -> Group | None:
     """Return the group with this name, or None."""
-    found = tx.get(keys.GROUP_NAME + keys.name_key(name))
-    return None if found is None else get(tx, keys.split(found)[0])
+    found = tx.get(keys.GROUP_NAME + keys.encode_name(name))
+    return None if found is None else get(tx, keys.unpack_pair(found)[0])
 
 
-def new(tx: Transaction, now: int, name: str, kind: str) -> Group:
+def build_group(tx: Transaction, now: int, name: str, kind: str) -> Group:
     """Build a group without storing it. Generate a unique name if none is provided."""
     while not name:
         made = f"group_{random_bytes(4).hex()}"
-        name = made if by_name(tx, made) is None else ""
+        name = made if get_by_name(tx, made) is None else ""
     return Group(id=random_uuid(), name=name, type=kind, created=now, updated=now, modify_index=0)
 
 
 def put(tx: Transaction, before: Group | None, after: Group) -> None:
     """Write a group and update its indexes. Raise BadRequest if another group has its name or alias."""
-    name_key = keys.name_key(after.name)
+    name_key = keys.encode_name(after.name)
     holder = tx.get(keys.GROUP_NAME + name_key)
-    if holder is not None and keys.split(holder)[0] != after.id:
+    if holder is not None and keys.unpack_pair(holder)[0] != after.id:
         raise BadRequest("group name is already in use")
-    if before is not None and keys.name_key(before.name) != name_key:
-        tx.delete(keys.GROUP_NAME + keys.name_key(before.name))
-    tx.put(keys.GROUP_NAME + name_key, keys.pair(after.id, after.name))
+    if before is not None and keys.encode_name(before.name) != name_key:
+        tx.delete(keys.GROUP_NAME + keys.encode_name(before.name))
+    tx.put(keys.GROUP_NAME + name_key, keys.pack_pair(after.id, after.name))
     taken = None if after.alias is None else tx.get(_build_alias_key(after.alias))
-    if after.alias is not None and taken is not None and keys.split(taken)[0] != after.alias.id:
+    if after.alias is not None and taken is not None and keys.unpack_pair(taken)[0] != after.alias.id:
         raise BadRequest("group alias is already in use by another group")
     if before is not None and before.alias is not None and before.alias != after.alias:
         _drop_alias(tx, before.alias)
     if after.alias is not None:
         tx.put(keys.GROUP_ALIAS + after.alias.id, after.id.encode())
-        tx.put(_build_alias_key(after.alias), keys.pair(after.alias.id, after.id))
+        tx.put(_build_alias_key(after.alias), keys.pack_pair(after.alias.id, after.id))
     tx.put(keys.GROUP + after.id, encode(msgspec.structs.replace(after, modify_index=after.modify_index + 1)))
 
 
 def delete(tx: Transaction, group: Group) -> None:
     """Delete a group. Its member entities and groups are not deleted."""
-    for entity_id in members(tx, group.id):
-        leave(tx, group.id, entity_id)
-    for child in children(tx, group.id):
+    for entity_id in list_members(tx, group.id):
+        remove_member(tx, group.id, entity_id)
+    for child in list_children(tx, group.id):
         _unlink_child(tx, group.id, child)
-    for parent in parents(tx, group.id):
+    for parent in list_parents(tx, group.id):
         _unlink_child(tx, parent, group.id)
     if group.alias is not None:
         _drop_alias(tx, group.alias)
-    tx.delete(keys.GROUP_NAME + keys.name_key(group.name))
+    tx.delete(keys.GROUP_NAME + keys.encode_name(group.name))
     tx.delete(keys.GROUP + group.id)
 
 
-def members(source: Lists, group_id: str) -> list[str]:
+def list_members(source: IndexReader, group_id: str) -> list[str]:
     """Return the IDs of a group's member entities."""
     return source.list_page(f"{keys.GROUP_MEMBER}{group_id}/")
 
 
-def children(source: Lists, group_id: str) -> list[str]:
+def list_children(source: IndexReader, group_id: str) -> list[str]:
     """Return the IDs of a group's member groups."""
     return source.list_page(f"{keys.GROUP_CHILD}{group_id}/")
 
 
-def parents(source: Lists, group_id: str) -> list[str]:
+def list_parents(source: IndexReader, group_id: str) -> list[str]:
     """Return the IDs of a group's parent groups."""
     return source.list_page(f"{keys.GROUP_PARENT}{group_id}/")
 
 
-def direct(source: Lists, entity_id: str) -> list[str]:
+def list_direct_groups(source: IndexReader, entity_id: str) -> list[str]:
     """Return the IDs of the groups that an entity is a direct member of."""
     return source.list_page(f"{keys.ENTITY_GROUP}{entity_id}/")
 
 
-def ancestors(source: Lists, group_ids: Iterable[str]) -> list[str]:
+def list_ancestors(source: IndexReader, group_ids: Iterable[str]) -> list[str]:
     """Return the sorted IDs of all ancestors of these groups.
 
     One of the input groups is included only if it is an ancestor of another.
@@ -119,64 +119,64 @@ def ancestors(source: Lists, group_ids: Iterable[str]) -> list[str]:
     above: set[str] = set()
     pending = list(group_ids)
     while pending:
-        for parent in parents(source, pending.pop()):
+        for parent in list_parents(source, pending.pop()):
             if parent not in above:
                 above.add(parent)
                 pending.append(parent)
     return sorted(above)
 
 
-def join(tx: Transaction, group_id: str, entity_id: str) -> None:
+def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Add an entity to a group."""
     tx.put(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}", keys.PRESENT)
     tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
 
 
-def leave(tx: Transaction, group_id: str, entity_id: str) -> None:
+def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Remove an entity from a group."""
     tx.delete(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}")
     tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
     tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
 
 
-def leave_some(tx: Transaction, group_id: str, limit: int) -> bool:
+def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:
     """Remove up to `limit` members from a group, to bound the transaction's size. Return True if more may remain."""
     page = tx.list_page(f"{keys.GROUP_MEMBER}{group_id}/", limit=limit)
     for entity_id in page:
-        leave(tx, group_id, entity_id)
+        remove_member(tx, group_id, entity_id)
     return len(page) == limit
 
 
-def leave_all(tx: Transaction, entity_id: str) -> None:
+def remove_all_memberships(tx: Transaction, entity_id: str) -> None:
     """Remove all group memberships of an entity that is being deleted."""
-    for group_id in direct(tx, entity_id):
-        leave(tx, group_id, entity_id)
+    for group_id in list_direct_groups(tx, entity_id):
+        remove_member(tx, group_id, entity_id)
     tx.delete(keys.ENTITY_JOINED + entity_id)
 
 
-Change = tuple[str, bool]
+MemberChange = tuple[str, bool]
 """An entity ID, and whether the entity joins (True) or leaves (False) the group."""
 
 
-def member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[Change]:
+def compute_member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[MemberChange]:
     """Return the changes that set a group's members to exactly these entities: removals first, then additions."""
-    wanted, present = set(entity_ids), set(members(tx, group_id))
+    wanted, present = set(entity_ids), set(list_members(tx, group_id))
     left, joined = sorted(present - wanted), sorted(wanted - present)
     return [*((entity_id, False) for entity_id in left), *((entity_id, True) for entity_id in joined)]
 
 
-def change_members(tx: Transaction, group_id: str, changes: Iterable[Change]) -> None:
+def change_members(tx: Transaction, group_id: str, changes: Iterable[MemberChange]) -> None:
     """Apply membership changes. Raise BadRequest if an added entity does not exist or would be in too many groups."""
     for entity_id, joins in changes:
         if not joins:
-            leave(tx, group_id, entity_id)
+            remove_member(tx, group_id, entity_id)
             continue
         if not keys.is_id(entity_id) or tx.get_checked(keys.ENTITY + entity_id, decode_entity) is None:
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         if _is_full(tx, entity_id):
             raise BadRequest(f"entity {entity_id} is in {GROUPS_MAX} groups already, which is the limit")
-        join(tx, group_id, entity_id)
+        add_member(tx, group_id, entity_id)
 
 
 def _is_full(tx: Transaction, entity_id: str) -> bool:
@@ -194,12 +194,12 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
 
     Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """
-    wanted, present = set(child_ids), set(children(tx, group_id))
-    above = {group_id, *ancestors(tx, [group_id])}
+    wanted, present = set(child_ids), set(list_children(tx, group_id))
+    above = {group_id, *list_ancestors(tx, [group_id])}
     for child in sorted(wanted - present):
         if child in above:
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
-        if len(above.union(ancestors(tx, [child]))) > GROUPS_MAX:
+        if len(above.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
         tx.put(f"{keys.GROUP_CHILD}{group_id}/{child}", keys.PRESENT)
         tx.put(f"{keys.GROUP_PARENT}{child}/{group_id}", keys.PRESENT)
@@ -207,7 +207,9 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
         _unlink_child(tx, group_id, child)
 
 
-def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterable[str]) -> tuple[list[str], list[str]]:
+def compute_external_changes(
+    source: RecordReader, accessor: str, entity_id: str, names: Iterable[str]
+) -> tuple[list[str], list[str]]:
     """Return the IDs of the groups to join and to leave, so that an entity is in the external groups a mount reports.
 
     The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
@@ -215,10 +217,10 @@ def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterab
     """
     wanted: set[str] = set()
     for name in names:
-        found = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
+        found = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
         if found is not None:
-            wanted.add(keys.split(found)[1])
-    present = direct(source, entity_id)
+            wanted.add(keys.unpack_pair(found)[1])
+    present = list_direct_groups(source, entity_id)
     left = []
     for group_id in present:
         group = None if group_id in wanted else get(source, group_id)
@@ -229,13 +231,13 @@ def external_changes(source: Reads, accessor: str, entity_id: str, names: Iterab
     return sorted(wanted.difference(present)), left
 
 
-def set_external(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
+def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
     """Set an entity's external group memberships for a mount to exactly the groups that the mount reports."""
-    joined, left = external_changes(tx, accessor, entity_id, names)
+    joined, left = compute_external_changes(tx, accessor, entity_id, names)
     for group_id in left:
-        leave(tx, group_id, entity_id)
+        remove_member(tx, group_id, entity_id)
     for group_id in joined:
-        join(tx, group_id, entity_id)
+        add_member(tx, group_id, entity_id)
 
 
 def _unlink_child(tx: Transaction, parent: str, child: str) -> None:
@@ -244,7 +246,7 @@ def _unlink_child(tx: Transaction, parent: str, child: str) -> None:
 
 
 def _build_alias_key(alias: Alias) -> str:
-    return f"{keys.GROUP_ALIAS_NAME}{alias.mount_accessor}/{keys.name_key(alias.name)}"
+    return f"{keys.GROUP_ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
 
 
 def _drop_alias(tx: Transaction, alias: Alias) -> None:

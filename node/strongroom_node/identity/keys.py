@@ -40,20 +40,20 @@ _NAME_BYTES_MAX: Final = 200
 _UUID_CHARACTERS: Final = 36
 
 
-def name_key(name: str) -> str:
+def encode_name(name: str) -> str:
     """Encode a name as one key segment. Two names share a key only if they differ in case alone.
 
     A long name is hashed and given a prefix that percent-encoding never produces, so that a caller cannot choose a name
     that collides with another name's key.
     """
-    one = lowered(name)
+    one = lowercase_name(name)
     quoted = quote(one, safe="", errors="surrogatepass")
     if len(quoted) > _NAME_BYTES_MAX:
         return "!" + sha256(one.encode("utf-8", "surrogatepass")).hexdigest()
     return quoted.replace(".", "%2E") if quoted in {".", ".."} else quoted or "!"
 
 
-def lowered(text: str) -> str:
+def lowercase_name(text: str) -> str:
     """Lowercase a name, except for letters that would then collide with other letters, such as the Kelvin sign.
 
     For names in paths, where such letters may be treated as equal, use `sdk.spelling.folded`.
@@ -72,12 +72,12 @@ def is_id(text: str) -> bool:
     return len(text) == _UUID_CHARACTERS and text.isascii() and text.replace("-", "").isalnum()
 
 
-def pair(first: str, second: str) -> bytes:
+def pack_pair(first: str, second: str) -> bytes:
     """Pack an ID and a second string into one value."""
     return (first + second).encode()
 
 
-def split(value: bytes) -> tuple[str, str]:
-    """Split a value built by `pair` into its two parts."""
+def unpack_pair(value: bytes) -> tuple[str, str]:
+    """Split a value built by `pack_pair` into its two parts."""
     text = value.decode()
     return text[:_UUID_CHARACTERS], text[_UUID_CHARACTERS:]

@@ -31,7 +31,7 @@ class LockoutRule:
     counter_reset: float = 900.0
     disabled: bool = False
 
-    def changed(self, given: Mapping[str, Any]) -> "LockoutRule":
+    def with_overrides(self, given: Mapping[str, Any]) -> "LockoutRule":
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutRule(
             threshold=max(1, int(_read_seconds(given, "lockout_threshold", self.threshold))),
@@ -47,7 +47,7 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
     """Return a mount's own lockout settings as Vault does: numbers, with 0 where the server's value applies."""
     if not stored:
         return {}
-    rule = LockoutRule(threshold=0, duration=0, counter_reset=0).changed(stored)
+    rule = LockoutRule(threshold=0, duration=0, counter_reset=0).with_overrides(stored)
     return {
         "user_lockout_threshold": int(_read_seconds(stored, "lockout_threshold", 0)),
         "user_lockout_duration": int(rule.duration),
@@ -57,21 +57,21 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
 
 
 @dataclass(frozen=True, slots=True)
-class Failures:
+class LoginFailures:
     """The number of failed logins, and the time of the last one (Unix seconds)."""
 
     count: int
     last: float
 
 
-def count_failure(rule: LockoutRule, before: Failures | None, now: float) -> Failures:
+def count_failure(rule: LockoutRule, before: LoginFailures | None, now: float) -> LoginFailures:
     """Add one failure to the count, or restart the count if the counter reset interval has passed."""
     if before is None or now - before.last >= rule.counter_reset:
-        return Failures(1, now)
-    return Failures(before.count + 1, now)
+        return LoginFailures(1, now)
+    return LoginFailures(before.count + 1, now)
 
 
-class Lockout:
+class UserLockout:
     """Failed login counters and lockouts, by mount and alias.
 
     `now` returns Unix seconds. `server` is the server-wide configuration, keyed by auth method type or by "all".
@@ -81,19 +81,19 @@ class Lockout:
         """Start with no counters and no lockouts."""
         self._now = now
         self.server = server or {}
-        self._failures: OrderedDict[User, Failures] = OrderedDict()
+        self._failures: OrderedDict[User, LoginFailures] = OrderedDict()
         self._locked: OrderedDict[User, float] = OrderedDict()
 
     def configure(self, server: Mapping[str, Any]) -> None:
         """Replace the server-wide configuration."""
         self.server = server
 
-    def rule(self, mount: Mount) -> LockoutRule:
+    def get_rule(self, mount: Mount) -> LockoutRule:
         """Return a mount's lockout settings. Its own take precedence over those of its type, then those for "all"."""
         rule = LockoutRule()
         for given in (self.server.get("all"), self.server.get(mount.type), mount.config.user_lockout):
             if given:
-                rule = rule.changed(given)
+                rule = rule.with_overrides(given)
         return rule
 
     def check(self, mount: Mount, alias: str) -> None:
@@ -104,17 +104,17 @@ class Lockout:
             return
         if until <= self._now():
             del self._locked[user]
-        elif not self.rule(mount).disabled:
+        elif not self.get_rule(mount).disabled:
             raise PermissionDenied
 
-    def failed(self, mount: Mount, alias: str) -> None:
+    def record_failure(self, mount: Mount, alias: str) -> None:
         """Record a failed login.
 
         Raises PermissionDenied if the user was locked out while this login was in flight. Otherwise an attacker who
         sends many guesses concurrently would learn which one was correct.
         """
         self.check(mount, alias)
-        rule = self.rule(mount)
+        rule = self.get_rule(mount)
         if rule.disabled:
             return
         now, user = self._now(), _build_user_key(mount.accessor, alias)
@@ -126,7 +126,7 @@ class Lockout:
         if len(self._failures) > COUNTERS_MAX:
             self._failures.popitem(last=False)
 
-    def succeeded(self, mount: Mount, alias: str) -> None:
+    def record_success(self, mount: Mount, alias: str) -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias)
         self._failures.pop(_build_user_key(mount.accessor, alias), None)
@@ -136,7 +136,7 @@ class Lockout:
         self._locked.pop(_build_user_key(accessor, alias), None)
         self._failures.pop(_build_user_key(accessor, alias), None)
 
-    def locked(self, now: float) -> dict[str, list[str]]:
+    def list_locked(self, now: float) -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor."""
         found: dict[str, list[str]] = {}
         for (accessor, alias), until in self._locked.items():
@@ -144,7 +144,7 @@ class Lockout:
                 found.setdefault(accessor, []).append(alias)
         return found
 
-    def forget_mount(self, accessor: str) -> None:
+    def delete_for_mount(self, accessor: str) -> None:
         """Delete the counters and lockouts of a mount's users."""
         for known in (self._failures, self._locked):
             for user in [user for user in known if user[0] == accessor]:

@@ -38,7 +38,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     merged: tuple[str, ...] = ()
     aliases: tuple[Alias, ...] = ()
 
-    def alias_of(self, accessor: str) -> Alias | None:
+    def get_alias(self, accessor: str) -> Alias | None:
         """Return the entity's alias on a mount, or None."""
         return next((alias for alias in self.aliases if alias.mount_accessor == accessor), None)
 

@@ -20,8 +20,8 @@ from strongroom_node.sdk.timestamps import micros
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 
-STANDINGS_MAX: Final = 10_000
-"""Maximum number of entities with a cached `Standing`; about 1 KiB each."""
+ENTITY_CACHE_SIZE: Final = 10_000
+"""Maximum number of entities with a cached `ResolvedEntity`; about 1 KiB each."""
 _PAGE: Final = 500
 """Number of aliases that one transaction deletes."""
 
@@ -29,7 +29,7 @@ _log = structlog.get_logger("identity")
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ResolvedEntity:
     """What a request needs from its entity: whether it is active, its policies and its template values."""
 
     is_active: bool
@@ -37,15 +37,15 @@ class Standing:
     context: IdentityContext | None = None
 
 
-_NOBODY: Final = Standing(is_active=False)
+_UNKNOWN_ENTITY: Final = ResolvedEntity(is_active=False)
 
 
-class _Kept:
-    """A cached `Standing` with the inputs it was computed from; valid at `generation`."""
+class _CacheEntry:
+    """A cached `ResolvedEntity` with the inputs it was computed from; valid at `generation`."""
 
     __slots__ = ("entity", "generation", "joined", "standing")
 
-    def __init__(self, entity: Entity | None, joined: int, standing: Standing) -> None:
+    def __init__(self, entity: Entity | None, joined: int, standing: ResolvedEntity) -> None:
         self.entity = entity
         self.joined = joined
         self.standing = standing
@@ -55,7 +55,7 @@ class _Kept:
 class IdentityStore:
     """Entities, aliases and groups under `identity/`.
 
-    Each entity's `Standing` is cached. While the store's epoch is unchanged, the cache needs no validation. After that,
+    Each `ResolvedEntity` is cached. While the store's epoch is unchanged, the cache needs no validation. After that,
     `generation("identity")` shows whether any identity record has changed, and only then are the entity's own records
     checked. A change to a group (`generation("groups")`) invalidates the whole cache. `now` returns Unix seconds.
     """
@@ -67,7 +67,7 @@ class IdentityStore:
         self.view = barrier.view("identity/")
         self.mfa = MFAStore(barrier, now)
         self._clock = now
-        self._standings: OrderedDict[str, _Kept] = OrderedDict()
+        self._standings: OrderedDict[str, _CacheEntry] = OrderedDict()
         self._epoch = self._generation = self._groups_generation = -1
 
     def now(self) -> int:
@@ -78,19 +78,19 @@ class IdentityStore:
 
     def is_active(self, entity_id: str) -> bool:
         """Return False if the entity is disabled or deleted, in which case its tokens are unusable."""
-        return self._get_standing(entity_id).is_active
+        return self._get_resolved(entity_id).is_active
 
-    def policies_for(self, entity_id: str) -> tuple[str, ...]:
+    def get_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the sorted policies of the entity and all its groups."""
-        return self._get_standing(entity_id).policies
+        return self._get_resolved(entity_id).policies
 
-    def template_context(self, entity_id: str) -> IdentityContext | None:
+    def get_template_context(self, entity_id: str) -> IdentityContext | None:
         """Return the entity's values for policy templates."""
-        return self._get_standing(entity_id).context
+        return self._get_resolved(entity_id).context
 
-    def entity_info(self, entity_id: str) -> dict[str, Any] | None:
+    def get_entity_info(self, entity_id: str) -> dict[str, Any] | None:
         """Return the entity data that engines may see."""
-        entity = self.entity(entity_id)
+        entity = self.get_entity(entity_id)
         if entity is None:
             return None
         shown = ("id", "name", "mount_accessor", "mount_type", "metadata", "custom_metadata")
@@ -100,10 +100,10 @@ class IdentityStore:
             "disabled": entity.disabled,
             "metadata": dict(entity.metadata or {}),
             "aliases": [{name: getattr(alias, name) for name in shown} for alias in entity.aliases],
-            "groups": [{"id": group.id, "name": group.name} for group in self.groups_of(entity.id)],
+            "groups": [{"id": group.id, "name": group.name} for group in self.list_groups(entity.id)],
         }
 
-    async def ensure_login(
+    async def ensure_entity(
         self,
         mount: Mount,
         alias_name: str,
@@ -124,33 +124,33 @@ class IdentityStore:
         reported it in a different case.
         """
         wanted, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
-        known = self.by_alias(mount.accessor, alias_name)
-        alias = None if known is None else known.alias_of(mount.accessor)
+        known = self.get_entity_by_alias(mount.accessor, alias_name)
+        alias = None if known is None else known.get_alias(mount.accessor)
         is_same = alias is not None and alias == _apply_login_to_alias(alias, spelling, wanted, custom_metadata)
         if known is not None and is_same and not self._has_group_changes(mount, known.id, group_aliases):
             return known.id
         with self.view.transaction() as tx:
             self._rename_alias(tx, mount, alias_name, former_names, wanted)
             entity = self._record_login(tx, mount, alias_name, spelling, wanted, custom_metadata)
-            groups.set_external(tx, mount.accessor, entity.id, group_aliases)
+            groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             await (
                 wait_for_seen_writes()
             )  # a concurrent login wrote the same data; wait until it is applied and readable
         return entity.id
 
-    async def follow_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
+    async def sync_external_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
         """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
-        entity = self.entity(entity_id)
+        entity = self.get_entity(entity_id)
         if entity is None or not self._has_group_changes(mount, entity.id, group_aliases):
             return
         with self.view.transaction() as tx:
             if entities.get(tx, entity.id) is not None:
-                groups.set_external(tx, mount.accessor, entity.id, group_aliases)
+                groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         await tx.commit()
 
     def _has_group_changes(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> bool:
-        return any(groups.external_changes(self.view, mount.accessor, entity_id, group_aliases))
+        return any(groups.compute_external_changes(self.view, mount.accessor, entity_id, group_aliases))
 
     def _rename_alias(
         self, tx: Transaction, mount: Mount, name: str, former_names: Sequence[str], metadata: dict[str, str] | None
@@ -160,11 +160,11 @@ class IdentityStore:
         The comparison ignores case. Otherwise a user could escape their entity's deny policies by typing their name in
         a different case.
         """
-        if entities.by_alias(tx, mount.accessor, name) is not None:
+        if entities.get_by_alias(tx, mount.accessor, name) is not None:
             return
         for former in former_names:
-            entity = entities.by_alias(tx, mount.accessor, former)
-            alias = None if entity is None else entity.alias_of(mount.accessor)
+            entity = entities.get_by_alias(tx, mount.accessor, former)
+            alias = None if entity is None else entity.get_alias(mount.accessor)
             if (
                 entity is not None
                 and alias is not None
@@ -186,12 +186,12 @@ class IdentityStore:
         custom_metadata: Mapping[str, str] | None,
     ) -> Entity:
         now = self.now()
-        entity = entities.by_alias(tx, mount.accessor, name)
+        entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None:
-            entity = entities.new(tx, now)
-        alias = entity.alias_of(mount.accessor)
+            entity = entities.build_entity(tx, now)
+        alias = entity.get_alias(mount.accessor)
         if alias is None:
-            alias = entities.new_alias(entity.id, mount.accessor, mount.type, name, now)
+            alias = entities.build_alias(entity.id, mount.accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local)
         elif spelling and (alias.spelling or alias.name) != spelling:
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
@@ -203,29 +203,29 @@ class IdentityStore:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(after, updated=now), now)
 
-    async def forget_mount(self, accessor: str) -> None:
+    async def delete_mount_aliases(self, accessor: str) -> None:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
         while self.view.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=1):
             with self.view.transaction() as tx:
                 for name in tx.list_page(f"{keys.ALIAS_NAME}{accessor}/", limit=_PAGE):
                     path = f"{keys.ALIAS_NAME}{accessor}/{name}"
-                    alias_id, entity_id = keys.split(tx.get(path) or b"")
+                    alias_id, entity_id = keys.unpack_pair(tx.get(path) or b"")
                     tx.delete(path)
                     entity = entities.get(tx, entity_id)
                     if entity is not None:
-                        entities.drop_alias(tx, entity, alias_id, self.now())
+                        entities.remove_alias(tx, entity, alias_id, self.now())
             await tx.commit()
         while self.view.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=1):
             with self.view.transaction() as tx:
                 for name in tx.list_page(f"{keys.GROUP_ALIAS_NAME}{accessor}/", limit=_PAGE):
                     path = f"{keys.GROUP_ALIAS_NAME}{accessor}/{name}"
-                    group = groups.get(tx, keys.split(tx.get(path) or b"")[1])
+                    group = groups.get(tx, keys.unpack_pair(tx.get(path) or b"")[1])
                     tx.delete(path)
                     if group is not None:
                         groups.put(tx, group, msgspec.structs.replace(group, alias=None, updated=self.now()))
             await tx.commit()
 
-    def count(self) -> int:
+    def count_entities(self) -> int:
         """Return the number of entities."""
         total, after = 0, ""
         while page := self.view.list_page(keys.ENTITY, after, 1000):
@@ -235,67 +235,67 @@ class IdentityStore:
 
     # --- reading -------------------------------------------------------------------------------------
 
-    def entity_itself(self, entity_id: str) -> Entity | None:
+    def get_entity_exact(self, entity_id: str) -> Entity | None:
         """Return the entity with exactly this ID, without following merges."""
         return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
-    def entity(self, entity_id: str) -> Entity | None:
+    def get_entity(self, entity_id: str) -> Entity | None:
         """Return an entity by its ID or by the ID of an entity merged into it, which tokens may still carry."""
-        found = self.entity_itself(entity_id)
+        found = self.get_entity_exact(entity_id)
         if found is None and keys.is_id(entity_id):
             target = self.view.get(keys.ENTITY_MERGED + entity_id)
             if target is not None:
                 return self.view.get_checked(keys.ENTITY + target.decode(), decode_entity)
         return found
 
-    def entity_by_name(self, name: str) -> Entity | None:
+    def get_entity_by_name(self, name: str) -> Entity | None:
         """Return the entity with this name, or None."""
-        found = self.view.get(keys.ENTITY_NAME + keys.name_key(name))
-        return None if found is None else self.entity(keys.split(found)[0])
+        found = self.view.get(keys.ENTITY_NAME + keys.encode_name(name))
+        return None if found is None else self.get_entity(keys.unpack_pair(found)[0])
 
-    def by_alias(self, accessor: str, name: str) -> Entity | None:
+    def get_entity_by_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias name on the mount, or None."""
-        found = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.name_key(name)}")
-        return None if found is None else self.entity(keys.split(found)[1])
+        found = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if found is None else self.get_entity(keys.unpack_pair(found)[1])
 
-    def by_alias_id(self, alias_id: str) -> Entity | None:
+    def get_entity_by_alias_id(self, alias_id: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""
         found = self.view.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
-        return None if found is None else self.entity(found.decode())
+        return None if found is None else self.get_entity(found.decode())
 
-    def group(self, group_id: str) -> Group | None:
+    def get_group(self, group_id: str) -> Group | None:
         """Return the group with this ID, or None."""
         return self.view.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
-    def group_by_name(self, name: str) -> Group | None:
+    def get_group_by_name(self, name: str) -> Group | None:
         """Return the group with this name, or None."""
-        found = self.view.get(keys.GROUP_NAME + keys.name_key(name))
-        return None if found is None else self.group(keys.split(found)[0])
+        found = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
+        return None if found is None else self.get_group(keys.unpack_pair(found)[0])
 
-    def group_by_alias(self, accessor: str, name: str) -> Group | None:
+    def get_group_by_alias(self, accessor: str, name: str) -> Group | None:
         """Return the external group that has this alias name on the mount, or None."""
-        found = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
-        return None if found is None else self.group(keys.split(found)[1])
+        found = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if found is None else self.get_group(keys.unpack_pair(found)[1])
 
-    def group_by_alias_id(self, alias_id: str) -> Group | None:
+    def get_group_by_alias_id(self, alias_id: str) -> Group | None:
         """Return the external group that has the alias with this ID, or None."""
         found = self.view.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
-        return None if found is None else self.group(found.decode())
+        return None if found is None else self.get_group(found.decode())
 
-    def group_ids(self, entity_id: str) -> tuple[list[str], list[str]]:
+    def list_group_ids(self, entity_id: str) -> tuple[list[str], list[str]]:
         """Return the IDs of an entity's direct groups and of its inherited groups."""
-        direct = groups.direct(self.view, entity_id)
+        direct = groups.list_direct_groups(self.view, entity_id)
         mine = frozenset(direct)
-        return direct, [group_id for group_id in groups.ancestors(self.view, direct) if group_id not in mine]
+        return direct, [group_id for group_id in groups.list_ancestors(self.view, direct) if group_id not in mine]
 
-    def groups_of(self, entity_id: str) -> list[Group]:
+    def list_groups(self, entity_id: str) -> list[Group]:
         """Return all direct and inherited groups of an entity."""
-        direct, inherited = self.group_ids(entity_id)
-        return [group for group_id in (*direct, *inherited) if (group := self.group(group_id)) is not None]
+        direct, inherited = self.list_group_ids(entity_id)
+        return [group for group_id in (*direct, *inherited) if (group := self.get_group(group_id)) is not None]
 
     # --- cached entity status ------------------------------------------------------------------------
 
-    def _get_standing(self, entity_id: str) -> Standing:
+    def _get_resolved(self, entity_id: str) -> ResolvedEntity:
         epoch = self._barrier.backend.epoch
         if epoch != self._epoch:
             groups_generation = self._barrier.generation("groups")
@@ -306,18 +306,18 @@ class IdentityStore:
         kept = self._standings.get(entity_id)
         if kept is not None and kept.generation == self._generation:
             return kept.standing
-        entity = self.entity(entity_id)
+        entity = self.get_entity(entity_id)
         joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
         if kept is None or kept.entity is not entity or kept.joined != joined:
-            kept = _Kept(entity, joined, _NOBODY if entity is None else self._compute_standing(entity))
+            kept = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
             self._standings[entity_id] = kept
-            if len(self._standings) > STANDINGS_MAX:
+            if len(self._standings) > ENTITY_CACHE_SIZE:
                 self._standings.popitem(last=False)
         kept.generation = self._generation
         return kept.standing
 
-    def _compute_standing(self, entity: Entity) -> Standing:
-        mine = self.groups_of(entity.id)
+    def _resolve_entity(self, entity: Entity) -> ResolvedEntity:
+        mine = self.list_groups(entity.id)
         policies = sorted({*entity.policies, *(name for group in mine for name in group.policies or ())})
         context = IdentityContext(
             id=entity.id,
@@ -335,7 +335,7 @@ class IdentityStore:
             ),
             groups=tuple(GroupContext(id=group.id, name=group.name, metadata=group.metadata or {}) for group in mine),
         )
-        return Standing(not entity.disabled, tuple(policies), context)
+        return ResolvedEntity(not entity.disabled, tuple(policies), context)
 
 
 def _apply_login_to_alias(

@@ -31,7 +31,7 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     block_interval: float = 0.0
     inheritable: bool = False
 
-    def rank(self, path: str) -> int:
+    def rank_match(self, path: str) -> int:
         """Rank how specifically the quota matches a path: -1 for no match, 0 for global, higher for longer paths."""
         if not self.path:
             return 0
@@ -65,28 +65,28 @@ class RateLimits:
         """Return whether any quota is restricted to a role."""
         return bool(self._of_roles)
 
-    def closest(self, path: str, role: str = "") -> RateLimit | None:
+    def find_most_specific(self, path: str, role: str = "") -> RateLimit | None:
         """Return the most specific matching quota. For a login, a quota for its role takes precedence."""
         mine = self._of_roles.get(role)
-        if mine is not None and (rule := mine.closest(path)) is not None:
+        if mine is not None and (rule := mine.find_most_specific(path)) is not None:
             return rule
-        found = [self._plain.get(path), next((rule for rule in self._globs if rule.rank(path) > 0), None)]
+        found = [self._plain.get(path), next((rule for rule in self._globs if rule.rank_match(path) > 0), None)]
         at = path.rfind("/")
         while at >= 0:
             found.append(self._plain.get(path[: at + 1]))
             at = path.rfind("/", 0, at)
         found.append(self._plain.get(""))
-        return max((rule for rule in found if rule is not None), key=lambda rule: rule.rank(path), default=None)
+        return max((rule for rule in found if rule is not None), key=lambda rule: rule.rank_match(path), default=None)
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class RateLimitDecision(msgspec.Struct, frozen=True):
     """Whether a request is allowed and, if not, when to retry."""
 
     allowed: bool
     retry_after_seconds: float
 
 
-class Buckets:
+class RateLimitBuckets:
     """Fixed-window counters by (quota, client). They are deterministic, because the caller passes `now`.
 
     Several processes may share one `table` without locking: if two count the same client in the same microsecond, one
@@ -98,7 +98,7 @@ class Buckets:
         self._table = bytearray(TABLE_BYTES) if table is None else table
         self._key = key
 
-    def take(self, rule: RateLimit, client: str, now: float) -> Verdict:
+    def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
         """Count one request of `client` under `rule`."""
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
         owner = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
@@ -116,4 +116,4 @@ class Buckets:
         else:
             used, blocked_until, wait = used + 1.0, 0.0, 0.0
         _WINDOW.pack_into(self._table, at, owner, started, used, blocked_until)
-        return Verdict(allowed=not wait, retry_after_seconds=wait)
+        return RateLimitDecision(allowed=not wait, retry_after_seconds=wait)

@@ -6,7 +6,7 @@ from typing import Protocol
 
 import msgspec
 
-from strongroom_node.quotas.bucket import Buckets, RateLimit, RateLimits
+from strongroom_node.quotas.bucket import RateLimit, RateLimitBuckets, RateLimits
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
@@ -14,7 +14,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.view import Known
 
-EXEMPT = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
+EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
 
 
@@ -23,11 +23,11 @@ class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enable_rate_limit_audit_logging: bool = False
     enable_rate_limit_response_headers: bool = False
-    rate_limit_exempt_paths: tuple[str, ...] = EXEMPT
+    rate_limit_exempt_paths: tuple[str, ...] = EXEMPT_PATHS
     absolute_rate_limit_exempt_paths: tuple[str, ...] = ()
 
 
-class Route(Protocol):
+class QuotaRoute(Protocol):
     """The part of a mount that rate limits need."""
 
     @property
@@ -41,7 +41,7 @@ class Route(Protocol):
         ...
 
 
-def _get_login_role(request: Request, route: Route | None) -> str:
+def _get_login_role(request: Request, route: QuotaRoute | None) -> str:
     """Return a login's role as its auth method stores it, or "" for any other request."""
     declaration = request.declaration
     if route is None or route.type.role_of_login is None or declaration is None or not declaration.unauthenticated:
@@ -60,7 +60,7 @@ def _decode_rate_limit(value: bytes) -> RateLimit:
 class QuotaStore:
     """The stored rate limits, cached until the quota generation changes."""
 
-    def __init__(self, barrier: Barrier, now: Callable[[], float], buckets: Buckets) -> None:
+    def __init__(self, barrier: Barrier, now: Callable[[], float], buckets: RateLimitBuckets) -> None:
         """Create the store, which loads on first use. `buckets` may be shared with other processes."""
         self._barrier = barrier
         self._view = barrier.view("sys/quota/")
@@ -73,12 +73,12 @@ class QuotaStore:
         self._config = QuotaConfig()
         self._buckets = buckets
 
-    def rules(self) -> dict[str, RateLimit]:
+    def get_rules(self) -> dict[str, RateLimit]:
         """Return all rate limits by name."""
         self._load()
         return self._rules
 
-    def config(self) -> QuotaConfig:
+    def get_config(self) -> QuotaConfig:
         """Return the global quota settings."""
         self._load()
         return self._config
@@ -111,7 +111,7 @@ class QuotaStore:
             tx.put("config", msgspec.msgpack.encode(config))
         await tx.commit()
 
-    def check(self, request: Request, route: Route | None = None) -> None:
+    def check(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count the request against the quota that governs it. Raises TooManyRequests."""
         self._load()
         if not self._rules:
@@ -122,10 +122,14 @@ class QuotaStore:
             if path
         ):
             return
-        rule = self._limits.closest(request.path, _get_login_role(request, route) if self._limits.has_roles else "")
+        rule = self._limits.find_most_specific(
+            request.path, _get_login_role(request, route) if self._limits.has_roles else ""
+        )
         if rule is None:
             return
-        verdict = self._buckets.take(rule, f"{self._known[rule.name].changed}/{request.remote_address}", self._now())
+        verdict = self._buckets.count_request(
+            rule, f"{self._known[rule.name].changed}/{request.remote_address}", self._now()
+        )
         if verdict.allowed:
             return
         headers = {"Retry-After": str(max(1, math.ceil(verdict.retry_after_seconds)))}

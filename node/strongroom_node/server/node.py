@@ -16,16 +16,16 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.reload import plan_reload
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.core.background import Background
-from strongroom_node.core.development import make_development
-from strongroom_node.core.host import Host
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.development import set_up_development
+from strongroom_node.core.host import HostServices
 from strongroom_node.http.peers import PeerRequests
 from strongroom_node.http.responder import CoreResponder
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
-from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.server import hardening
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import count_spare_cores
@@ -100,7 +100,7 @@ class ServerNode:
         self._seals = SealReloader(self.config.seals, self.core.keeper, self.metrics)
         self._runtime = RuntimeMetrics(self._list_pids)
         self._renewal = ListenerCertificateRenewer(self.core, self._reload_listeners)
-        self._background = Background()
+        self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
         if board is not None and shared is not None:
             answers = WorkerHandlers(
@@ -116,11 +116,11 @@ class ServerNode:
         self.core.cluster.watch(self.metrics)
         register_audit_metrics(self.core.auditing, self.metrics)
 
-    def _build_host(self, board: NodeSharedMemory | None) -> Host:
+    def _build_host(self, board: NodeSharedMemory | None) -> HostServices:
         """Build the interface through which the core uses this process."""
-        return Host(
+        return HostServices(
             metrics=self.metrics,
-            buckets=Buckets() if board is None else board.buckets,
+            buckets=RateLimitBuckets() if board is None else board.buckets,
             audit_rules=build_audit_rules(self.config, self.options),
             companions={} if board is None else {"workers": self._run_workers},
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
@@ -157,7 +157,7 @@ class ServerNode:
         if self.options.dev:
             self._log.set_level("warn", "core")  # hide the intermediate unseal and seal of the dev setup
             try:
-                share = await make_development(self.core.keeper, self.core.parts)
+                share = await set_up_development(self.core.keeper, self.core.parts)
             finally:
                 self._log.set_level("", "core")
             _log.info("vault is unsealed")

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.manager import Rules
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.config.addresses import AddressInvalid
 from strongroom_node.config.environment import parse_value
 from strongroom_node.config.load import LoadedConfig, load_config
@@ -123,14 +123,14 @@ def get_storage_directory(config: ServerConfig) -> Path | None:
     return None if storage is None or not storage.path else Path(storage.path)
 
 
-def build_audit_rules(config: ServerConfig, options: ServerOptions) -> Rules:
+def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
     """Build the restrictions on audit devices that are enabled through the API."""
     folders = [Path(folder) for folder in config.audit_file_dirs]
     if not folders:
         own = [Path(config.log_file).absolute().parent] if config.log_file else []
         folders = [*own, *AUDIT_DIRECTORIES, *([Path(tempfile.gettempdir())] if options.dev else [])]
-    return Rules(
-        Folders(tuple(folder for folder in folders if folder.is_absolute())),
+    return DeviceRestrictions(
+        AllowedDirectories(tuple(folder for folder in folders if folder.is_absolute())),
         allows_devices=config.unsafe_allow_api_audit_creation,
         allows_prefix=config.allow_audit_log_prefixing,
     )

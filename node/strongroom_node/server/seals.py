@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import structlog
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.core.ceremonies import Keeper
+from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.seals.metered import MeteredSeal
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.telemetry.metrics import Metrics
@@ -34,7 +34,7 @@ class SealReloader:
     A disabled stanza matters only at startup, so it is not compared.
     """
 
-    def __init__(self, stanzas: Sequence[SealConfig], keeper: Keeper, metrics: Metrics) -> None:
+    def __init__(self, stanzas: Sequence[SealConfig], keeper: SealManager, metrics: Metrics) -> None:
         self._keeper = keeper
         self._metrics = metrics
         self._stanzas = [(keeper.custody.seal, _find_active(stanzas))]  # of the seal in use and of the staged one

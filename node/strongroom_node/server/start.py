@@ -14,7 +14,7 @@ import uvloop
 from strongroom_node.cli.token_helper import TOKEN_FILE, FileTokenHelper, TokenHelperFailed
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.core.background import Background
+from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
@@ -76,7 +76,7 @@ async def _serve_node(
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or random_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token)
-    published = Background()
+    published = LoopSupervisor()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, node.ended.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process

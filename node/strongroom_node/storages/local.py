@@ -1,12 +1,12 @@
 """`storage "file"` and `"inmem"`: a single node, with its data in a directory or in memory."""
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.cluster.interface import Alone
+from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
 def _open(given: StorageContext) -> OpenedStorage:
-    return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), Alone)
+    return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), StandaloneBackend)
 
 
 STORAGE = StorageType("One node alone, over a folder or in memory.", _open)

@@ -18,7 +18,7 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.local_copy import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.core.cluster.postgresql import PostgresqlSide
+from strongroom_node.core.cluster.postgresql import PostgresqlBackend
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock
 from strongroom_node.server.membership import extract_dial_address, load_or_create_node_id
@@ -53,7 +53,7 @@ def _open(given: StorageContext) -> OpenedStorage:
     if is_temporary:
         claim_legacy_directory(folder, given.config)
     is_active = partial(getattr, store.log, "is_active")
-    return OpenedStorage(store, partial(PostgresqlSide, store, lock=_create_consul_lock(given.config, is_active)))
+    return OpenedStorage(store, partial(PostgresqlBackend, store, lock=_create_consul_lock(given.config, is_active)))
 
 
 def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:

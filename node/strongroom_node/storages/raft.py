@@ -4,7 +4,7 @@ from functools import partial
 
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.core.cluster.raft import RaftSide
+from strongroom_node.core.cluster.raft import RaftBackend
 from strongroom_node.server.membership import build_raft_settings, record_data_owner, require_own_data
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
@@ -17,7 +17,7 @@ def _open(given: StorageContext) -> OpenedStorage:
     require_own_data(given.folder, settings.node_id)
     store = open_raft_store(given.folder, settings, on_failure=given.on_failure, answer=given.answer)
     record_data_owner(given.folder, settings.node_id)
-    return OpenedStorage(store, partial(RaftSide, store))
+    return OpenedStorage(store, partial(RaftBackend, store))
 
 
 STORAGE = StorageType("A copy on each of several nodes, which agree by Raft.", _open)

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from strongroom_cluster.forwarding.outcome import ForwardHandler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
-    from strongroom_node.core.cluster.interface import ClusterSide
+    from strongroom_node.core.cluster.interface import ClusterBackend
     from strongroom_node.core.core import Core
 
 BUILTIN: Final = {
@@ -36,10 +36,10 @@ class StorageContext:
 
 @dataclass(frozen=True, slots=True)
 class OpenedStorage:
-    """An open storage, and the factory for the core's `ClusterSide`."""
+    """An open storage, and the factory for the core's `ClusterBackend`."""
 
     store: "NodeStore"
-    make_side: Callable[["Core"], "ClusterSide"]
+    make_side: Callable[["Core"], "ClusterBackend"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.audit.manager import new_device
-from strongroom_node.audit.table import Device
+from strongroom_node.audit.manager import create_device
+from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.path import Path, Where
@@ -32,7 +32,7 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
         raise BadRequest("too many options, or too long ones")
-    device = new_device(
+    device = create_device(
         _parse_device_path(request),
         request.get("type", ""),
         request.get("description", ""),
@@ -52,7 +52,7 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     path, text = _parse_device_path(request), request.get("input", "")
     if not text:
         raise BadRequest('the "input" parameter is empty')
-    found = engine.parts.audit.hash(path, text)
+    found = engine.parts.audit.hash_for_device(path, text)
     if found is None:
         raise BadRequest(f'unknown audit backend "{path}"')
     return Response(data={"hash": found}, flat=True)
@@ -60,13 +60,13 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
 
 async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the audit hash chains with their latest anchors."""
-    known = engine.core.auditing.anchors.chains()
+    known = engine.core.auditing.anchors.list_chains()
     return listing(list(known), {chain: _describe_anchor(anchor) for chain, anchor in known.items()})
 
 
 async def read_chain(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
-    links = engine.core.auditing.anchors.of(request.get("chain"))
+    links = engine.core.auditing.anchors.list_anchors(request.get("chain"))
     return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
 
 
@@ -77,7 +77,7 @@ def _parse_device_path(request: Request) -> str:
     return path + "/"
 
 
-def _describe_device(device: Device) -> dict[str, Any]:
+def _describe_device(device: AuditDevice) -> dict[str, Any]:
     return {
         "type": device.type,
         "description": device.description,

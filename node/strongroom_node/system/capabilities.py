@@ -3,7 +3,7 @@
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
@@ -61,8 +61,8 @@ def _parse_paths(request: Request) -> list[str]:
 
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     parts = engine.parts
-    identity = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
-    acl = await parts.rights.read(entry, identity)
+    identity = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
+    acl = await parts.rights.load_acl(entry, identity)
     data: dict[str, Any] = {}
     for number, path in enumerate(paths, 1):
         data[path] = _look_up_capabilities(parts, acl, path.removeprefix("/"))
@@ -73,8 +73,8 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
     return Response(data=data, flat=True)
 
 
-def _look_up_capabilities(parts: Parts, acl: ACL, path: str) -> list[str]:
-    spelling = parts.router.spelling(path)
+def _look_up_capabilities(parts: Components, acl: ACL, path: str) -> list[str]:
+    spelling = parts.router.find_spelling(path)
     return acl.capabilities(path) if spelling is None else acl.with_spelling(spelling).capabilities(spelling.one(path))
 
 

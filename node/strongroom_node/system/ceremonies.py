@@ -55,7 +55,7 @@ async def _is_authorized(engine: "SystemEngine", request: Request) -> bool:
     caller = request.auth
     if caller is None:
         return False
-    acl = await engine.parts.rights.read(caller, request.identity_policies)
+    acl = await engine.parts.rights.load_acl(caller, request.identity_policies)
     return acl.check(request.operation, request.path, request.data, 0.0, False).allowed
 
 
@@ -64,7 +64,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
-        answer = await endpoints.answer(
+        answer = await endpoints.handle_ceremony_request(
             engine.core.keeper, method, endpoint, body, is_entitled=await _is_authorized(engine, request)
         )
         return None if answer is None else Response(data=answer, flat=True)

@@ -2,13 +2,13 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.connections import Configured
-from strongroom_node.expiration.index import system_key
+from strongroom_node.core.connections import ConfiguredSystem
+from strongroom_node.expiration.index import build_system_key
 from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.tokens.responses import timestamp
+from strongroom_node.tokens.responses import format_timestamp
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -16,21 +16,21 @@ if TYPE_CHECKING:
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
-    found = engine.parts.connections.configured(engine.parts.router)
+    found = engine.parts.connections.list_configured(engine.parts.router)
     return Response(data={"connections": [await _describe_connection(engine, each) for each in found]})
 
 
-async def _describe_connection(engine: "SystemEngine", found: Configured) -> dict[str, Any]:
-    system, key = found.system, system_key(found.mount.accessor, found.name)
+async def _describe_connection(engine: "SystemEngine", found: ConfiguredSystem) -> dict[str, Any]:
+    system, key = found.system, build_system_key(found.mount.accessor, found.name)
     return {
         "mount": found.mount.path,
         "connection": found.name,
         "state": system.state,
-        "since": timestamp(system.since),
+        "since": format_timestamp(system.since),
         "error": system.error,
-        "next_try": None if system.next_try is None else timestamp(system.next_try),
+        "next_try": None if system.next_probe_time is None else format_timestamp(system.next_probe_time),
         "requests_waiting": system.requests_waiting,
-        "leases_waiting": await engine.parts.expiration.systems.waiting(key),
+        "leases_waiting": await engine.parts.expiration.systems.count_due(key),
     }
 
 

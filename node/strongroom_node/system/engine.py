@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 class SystemEngine(Engine):
     """The system backend, the only engine with access to the entire node."""
 
-    def __init__(self, context: MountContext, parts: Parts, core: "Core | None") -> None:
+    def __init__(self, context: MountContext, parts: Components, core: "Core | None") -> None:
         """Set up the engine. `core` is None in a worker process, which has only the parts."""
         super().__init__(context)
         self.parts = parts

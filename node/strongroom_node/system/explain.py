@@ -8,7 +8,7 @@ import ipaddress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.core.router import Route, trim_trailing_slash
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.policy.acl import ACL, compile_policies
@@ -94,7 +94,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"path": target.query.path, "operation": request.get("operation"), **data})
 
 
-def _resolve_target(parts: Parts, request: Request, viewer: ACL | None) -> _Target:
+def _resolve_target(parts: Components, request: Request, viewer: ACL | None) -> _Target:
     """Route the request as the pipeline would. A mount that `viewer` may not see is treated as absent."""
     name, path = request.get("operation"), request.get("path", "").removeprefix("/")
     if name not in _OPERATIONS:
@@ -116,14 +116,14 @@ def _resolve_target(parts: Parts, request: Request, viewer: ACL | None) -> _Targ
     declaration = match[0]
     if declaration.exists is None and operations[0] in _WRITE:
         operations = (Operation.UPDATE,)  # without an existence check, every write is an update
-    spelling = route.spelling(declaration)
+    spelling = route.find_spelling(declaration)
     query = replace(
         query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
     )
     return _Target(query, route, declaration)
 
 
-def _find_route(parts: Parts, path: str, viewer: ACL | None) -> Route | None:
+def _find_route(parts: Components, path: str, viewer: ACL | None) -> Route | None:
     try:
         route = parts.router.find(path)
     except NotFound:  # the mount's plugin is not installed
@@ -134,7 +134,7 @@ def _find_route(parts: Parts, path: str, viewer: ACL | None) -> Route | None:
     return route if match is not None and match[0].unauthenticated else None
 
 
-def _look_up_token(parts: Parts, request: Request) -> TokenEntry | None:
+def _look_up_token(parts: Components, request: Request) -> TokenEntry | None:
     """Return the token whose request is explained, or None if it is invalid."""
     has_token, has_accessor = request.has("token"), request.has("accessor")
     is_hypothetical = request.has("policies") or request.has("entity_id")
@@ -147,12 +147,12 @@ def _look_up_token(parts: Parts, request: Request) -> TokenEntry | None:
     if not is_hypothetical:
         return request.auth
     entity_id = request.get("entity_id", "")
-    if entity_id and parts.identity.entity(entity_id) is None:
+    if entity_id and parts.identity.get_entity(entity_id) is None:
         raise BadRequest("no entity has this entity_id")
     return TokenEntry(key="", policies=tuple(name.lower() for name in request.get("policies", ())), entity_id=entity_id)
 
 
-def _resolve_subject(parts: Parts, request: Request) -> _Subject:
+def _resolve_subject(parts: Components, request: Request) -> _Subject:
     entry, address = _look_up_token(parts, request), _parse_address(request)
     if entry is None:
         return _Subject(rejection=Reason.INVALID_TOKEN)
@@ -162,8 +162,8 @@ def _resolve_subject(parts: Parts, request: Request) -> _Subject:
         return _Subject(entry.policies)
     if not parts.identity.is_active(entry.entity_id):
         return _Subject(rejection=Reason.ENTITY_DISABLED)
-    names = (*entry.policies, *parts.identity.policies_for(entry.entity_id))
-    return _Subject(names, parts.identity.template_context(entry.entity_id))
+    names = (*entry.policies, *parts.identity.get_policies(entry.entity_id))
+    return _Subject(names, parts.identity.get_template_context(entry.entity_id))
 
 
 def _parse_address(request: Request) -> str:
@@ -174,7 +174,7 @@ def _parse_address(request: Request) -> str:
         raise BadRequest("remote_address must be an IP address") from None
 
 
-def _parse_proposed_policies(parts: Parts, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+def _parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
     """Return the policies to preview. The caller must be allowed to write each of them."""
     proposed = {}
     for given_name, text in request.get("proposed_policies", {}).items():
@@ -182,7 +182,7 @@ def _parse_proposed_policies(parts: Parts, request: Request, caller_acl: ACL) ->
         if not isinstance(text, str) or not name or name in IMMUTABLE:
             raise BadRequest("proposed_policies must map the names of writable policies to their texts")
         path = f"sys/policies/acl/{name}"
-        query = Query(_WRITE, path, {"policy": text}, spelling=parts.router.spelling(path))
+        query = Query(_WRITE, path, {"policy": text}, spelling=parts.router.find_spelling(path))
         if not is_allowed(caller_acl, query, Operation.UPDATE):
             raise deny_request(request)
         proposed[name] = StoredPolicy(name, decode_text(text))

@@ -21,17 +21,17 @@ _ENCODED_CHARACTERS_MAX: Final = 4096
 
 async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the active key's term, install time and encryption count."""
-    return Response(data=rotation.key_status(engine.core.parts.barrier), flat=True)
+    return Response(data=rotation.get_key_status(engine.core.parts.barrier), flat=True)
 
 
 async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
     """Add a new key term to the keyring. Data encrypted under earlier terms remains readable."""
-    await rotation.rotate(engine.core.parts.barrier)
+    await rotation.rotate_key(engine.core.parts.barrier)
 
 
 async def read_rotation(engine: "SystemEngine", _request: Request) -> Response:
     """Return the configuration of automatic key rotation."""
-    return Response(data=rotation.rotation_config(engine.core.parts.barrier))
+    return Response(data=rotation.get_rotation_config(engine.core.parts.barrier))
 
 
 async def write_rotation(engine: "SystemEngine", request: Request) -> None:
@@ -46,7 +46,7 @@ async def write_rotation(engine: "SystemEngine", request: Request) -> None:
 
 async def read_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
-    return Response(data=engine.core.keeper.rekey.backup(), flat=True)
+    return Response(data=engine.core.keeper.rekey.read_backup(), flat=True)
 
 
 async def delete_backup(engine: "SystemEngine", _request: Request) -> None:
@@ -56,7 +56,7 @@ async def delete_backup(engine: "SystemEngine", _request: Request) -> None:
 
 async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted recovery keys that the last rekey backed up."""
-    return Response(data=engine.core.keeper.rekey_recovery.backup(), flat=True)
+    return Response(data=engine.core.keeper.rekey_recovery.read_backup(), flat=True)
 
 
 async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:

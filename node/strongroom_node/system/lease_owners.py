@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Parts
-from strongroom_node.expiration.lease import UNREADABLE, decode_lease
+from strongroom_node.core.parts import Components
+from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals, derive_owner, describe_origin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
@@ -71,7 +71,7 @@ def _read_lease(
         lease = decode_lease(leases.get(lease_id) or b"")
         packed = tokens.get("id/" + lease.token) if lease.token else None
         entry = None if packed is None else decode_entry(packed)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return None
     origin = lease.batch_origin or (entry and describe_origin(entry))
     owner = derive_owner(origin, mount_paths) if origin else Owner()
@@ -108,8 +108,8 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"keys": list(key_info), "key_info": key_info, "next": cursor})
 
 
-def _describe_owner(parts: Parts, owner: Owner, totals: OwnerTotals) -> dict[str, Any]:
-    entity = parts.identity.entity(owner.entity_id) if owner.entity_id else None
+def _describe_owner(parts: Components, owner: Owner, totals: OwnerTotals) -> dict[str, Any]:
+    entity = parts.identity.get_entity(owner.entity_id) if owner.entity_id else None
     aliases = [] if entity is None else entity.aliases
     mount = parts.mounts.get(owner.auth_mount)
     login_name = next((alias.name for alias in aliases if mount and alias.mount_accessor == mount.accessor), "")

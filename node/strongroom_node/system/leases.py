@@ -8,8 +8,8 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
-from strongroom_node.tokens.responses import timestamp
-from strongroom_node.tokens.ttl import remaining
+from strongroom_node.tokens.responses import format_timestamp
+from strongroom_node.tokens.ttl import compute_remaining
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -32,11 +32,11 @@ async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
     data: dict[str, Any] = {
         "id": lease_id,
         "path": lease.path,
-        "issue_time": timestamp(lease.issue_time),
-        "expire_time": timestamp(lease.expire_time),
-        "last_renewal": timestamp(lease.last_renewal),
+        "issue_time": format_timestamp(lease.issue_time),
+        "expire_time": format_timestamp(lease.expire_time),
+        "last_renewal": format_timestamp(lease.last_renewal),
         "renewable": lease.renewable,
-        "ttl": remaining(lease.expire_time, engine.parts.leases.now()),
+        "ttl": compute_remaining(lease.expire_time, engine.parts.leases.now()),
     }
     return Response(data=data)
 
@@ -53,7 +53,9 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
     """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
     if request.auth is None:
         raise PolicyDenied
-    decision = engine.parts.rights.of(request.auth, request.identity_policies).check(Operation.LIST, path, request.data)
+    decision = engine.parts.rights.get_acl(request.auth, request.identity_policies).check(
+        Operation.LIST, path, request.data
+    )
     if not (decision.allowed and decision.sudo):
         raise PolicyDenied
 
@@ -65,7 +67,7 @@ async def renew_lease(engine: "SystemEngine", request: Request) -> Response | No
         _parse_lease_id(request),
         increment,
         engine.parts.secrets.renew,
-        engine.parts.router.limits,
+        engine.parts.router.get_ttl_limits,
         engine.parts.secrets.prolong,
     )
 
@@ -112,7 +114,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     if request.get("type", "").lower() != "irrevocable":
         return None
     limit = _parse_limit(request)
-    found = engine.parts.leases.irrevocable(-1 if limit is None else limit + 1)
+    found = engine.parts.leases.list_irrevocable(-1 if limit is None else limit + 1)
     shown = found if limit is None else found[:limit]
     total = sum(engine.parts.leases.count_irrevocable().values())
     leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in shown]

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users by mount accessor."""
     wanted = request.get("mount_accessor", "")
-    by_mount = engine.parts.lockout.locked(engine.parts.now())
+    by_mount = engine.parts.lockout.list_locked(engine.parts.now())
     accessors = [
         {"mount_accessor": accessor, "counts": len(aliases), "alias_identifiers": sorted(aliases)}
         for accessor, aliases in sorted(by_mount.items())

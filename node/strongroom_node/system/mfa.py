@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.identity.mfa.factors import from_payload
+from strongroom_node.identity.mfa.factors import parse_payload
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import FieldInvalid, Map, Text
 from strongroom_node.sdk.path import Path
@@ -33,7 +33,7 @@ async def validate_mfa(engine: "SystemEngine", request: Request) -> Response:
     login_id = request.get("mfa_request_id", "")
     if not login_id:
         raise BadRequest("missing request ID")
-    return await engine.core.logins.resume(login_id, from_payload(request.get("mfa_payload", {})))
+    return await engine.core.logins.resume_after_mfa(login_id, parse_payload(request.get("mfa_payload", {})))
 
 
 PATHS = (

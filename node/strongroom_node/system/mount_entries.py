@@ -4,8 +4,8 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.core.mounts import PROTECTED, Mount, MountConfig, mount_path, new_accessor
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.mounts import PROTECTED_PATHS, Mount, MountConfig, generate_accessor, normalize_mount_path
+from strongroom_node.core.parts import Components
 from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
@@ -95,9 +95,9 @@ def describe_mount(mount: Mount) -> dict[str, Any]:
     return entry
 
 
-def describe_tune(parts: Parts, mount: Mount) -> dict[str, Any]:
+def describe_tune(parts: Components, mount: Mount) -> dict[str, Any]:
     """Describe a mount as its `tune` path returns it, with the effective lease TTLs."""
-    limits = parts.mounts.limits(mount)
+    limits = parts.mounts.get_ttl_limits(mount)
     settings = {
         **_describe_config(mount),
         **describe_lockout(mount.config.user_lockout),
@@ -127,7 +127,7 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
     return settings
 
 
-def tune_mount(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Mount:
+def tune_mount(parts: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
     """Return the entry with the fields of a tune request applied. Raises BadRequest."""
     changes: dict[str, Any] = {name: fields[name] for name in ("description", "plugin_version") if name in fields}
     if fields.get("options"):
@@ -136,11 +136,11 @@ def tune_mount(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Mount:
             raise BadRequest("cannot downgrade mount from version 2")
         changes["options"] = {name: value for name, value in options.items() if value}
     tuned = msgspec.structs.replace(mount, config=_merge_config(parts, mount, fields), **changes)
-    parts.plugins.check(tuned)
+    parts.plugins.check_mountable(tuned)
     return tuned
 
 
-def _merge_config(parts: Parts, mount: Mount, fields: dict[str, Any]) -> MountConfig:
+def _merge_config(parts: Components, mount: Mount, fields: dict[str, Any]) -> MountConfig:
     """Apply settings to the mount's configuration. Clients send an empty TTL or token type to leave it unchanged."""
     if fields.get("listing_visibility", "") not in VISIBILITIES:
         raise BadRequest("invalid value for 'listing_visibility'")
@@ -190,7 +190,7 @@ def _parse_lease_ttl(kind: str, text: str) -> float:
     return seconds
 
 
-def build_mount_entry(parts: Parts, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
+def build_mount_entry(parts: Components, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
     """Build the entry for an enable request. Raises BadRequest with Vault's messages, in Vault's order."""
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:
@@ -207,15 +207,15 @@ def build_mount_entry(parts: Parts, path: str, fields: dict[str, Any], *, is_aut
     is_legacy = not is_auth and kind in LEGACY_TYPES
     if is_legacy and options.get("version", "") not in {"", "1"}:
         raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')
-    full = mount_path(path, is_auth=is_auth)
-    if not is_auth and (full in PROTECTED or full.startswith(tuple(PROTECTED))):
+    full = normalize_mount_path(path, is_auth=is_auth)
+    if not is_auth and (full in PROTECTED_PATHS or full.startswith(tuple(PROTECTED_PATHS))):
         raise BadRequest(f'cannot mount "{full}"')
     mount = Mount(
         uuid=random_uuid(),
         path=full,
         type=LEGACY_TYPES[kind] if is_legacy else kind,
         legacy_type=kind if is_legacy else "",
-        accessor=new_accessor(f"auth_{kind}" if is_auth else kind),
+        accessor=generate_accessor(f"auth_{kind}" if is_auth else kind),
         is_auth=is_auth,
         description=fields.get("description") or "",
         options=options,
@@ -227,7 +227,7 @@ def build_mount_entry(parts: Parts, path: str, fields: dict[str, Any], *, is_aut
     )
     mount = msgspec.structs.replace(mount, config=_merge_config(parts, mount, config))
     parts.mounts.check_free(full)
-    parts.plugins.check(mount)
+    parts.plugins.check_mountable(mount)
     return mount
 
 
@@ -235,7 +235,7 @@ def _parse_options(options: dict[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in options.items()}
 
 
-def warn_of_ineffective_settings(parts: Parts, mount: Mount, fields: dict[str, Any]) -> Response | None:
+def warn_of_ineffective_settings(parts: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
     """Return warnings for the settings of an enable or tune request that this mount ignores.
 
     The pipeline warns about top-level `Ignored` fields, but does not inspect nested maps.
@@ -250,7 +250,7 @@ def warn_of_ineffective_settings(parts: Parts, mount: Mount, fields: dict[str, A
     if settings.get("plugin_version") and mount.plugin_version != RUNNING_VERSION:
         warnings.append(f"plugin_version has no effect: Every mount runs the installed version, {RUNNING_VERSION}.")
     if lockout := settings.get("user_lockout_config"):
-        if parts.plugins.find(mount.type, is_auth=mount.is_auth).alias_of_login is None:
+        if parts.plugins.find_type(mount.type, is_auth=mount.is_auth).alias_of_login is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
             warnings.append(f"user_lockout_config has unrecognized keys. It takes: {', '.join(_LOCKOUT_FIELDS)}.")

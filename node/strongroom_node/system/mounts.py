@@ -3,8 +3,8 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.mounts import PROTECTED, Mount, mount_path
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.mounts import PROTECTED_PATHS, Mount, normalize_mount_path
+from strongroom_node.core.parts import Components
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where
@@ -52,7 +52,7 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
 async def disable_mount(engine: "SystemEngine", request: Request) -> None:
     """Revoke a mount's leases, delete its data and unmount it."""
     path = request.get("path") + "/"
-    if path in PROTECTED:
+    if path in PROTECTED_PATHS:
         raise BadRequest(f'cannot unmount "{path}"')
     mount = engine.parts.mounts.get(path)
     if mount is not None and mount.is_auth:
@@ -62,7 +62,7 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
         await engine.core.moves.disable(mount)
 
 
-def _find_tunable_mount(parts: Parts, path: str) -> Mount:
+def _find_tunable_mount(parts: Components, path: str) -> Mount:
     mount = parts.mounts.get(path)
     if mount is None:
         raise BadRequest(f'cannot fetch sysview for path "{path}"')
@@ -104,7 +104,11 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
     source, target = (_normalize_remount_path(path) for path in (given_from, given_to))
     for path, word in ((source, "from"), (target, "to")):
-        if path in PROTECTED or path.startswith(("sys/", "cubbyhole/", "identity/", "audit/")) or path == "auth/token/":
+        if (
+            path in PROTECTED_PATHS
+            or path.startswith(("sys/", "cubbyhole/", "identity/", "audit/"))
+            or path == "auth/token/"
+        ):
             raise BadRequest(f'cannot remount "{path}"' if word == "from" else f'cannot remount to "{path}"')
     mount = parts.mounts.get(source)
     if mount is None:
@@ -125,12 +129,12 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
 def _normalize_remount_path(path: str) -> str:
     cleaned = path.strip("/")
     is_auth = cleaned.startswith("auth/")
-    return mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)
+    return normalize_mount_path(cleaned.removeprefix("auth/"), is_auth=is_auth)
 
 
 async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the status of a mount migration."""
-    found = engine.core.moves.status(request.get("migration_id"))
+    found = engine.core.moves.get_move_status(request.get("migration_id"))
     return None if found is None else Response(data=found)
 
 

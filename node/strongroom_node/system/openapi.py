@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
@@ -34,9 +34,9 @@ _ERRORS = {
 }
 
 
-async def list_visible_mounts(parts: Parts, request: Request) -> tuple[str, ...]:
+async def list_visible_mounts(parts: Components, request: Request) -> tuple[str, ...]:
     """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
-    acl = await parts.rights.read(request.auth, request.identity_policies) if request.auth is not None else None
+    acl = await parts.rights.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
     return tuple(
         path
         for path, mount in sorted(parts.mounts.all().items())
@@ -46,7 +46,9 @@ async def list_visible_mounts(parts: Parts, request: Request) -> tuple[str, ...]
     )
 
 
-def build_document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False) -> dict[str, Any]:
+def build_document(
+    parts: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool = False
+) -> dict[str, Any]:
     """Build the OpenAPI document for the given mounts."""
     written, described = _DocumentBuilder(), set[str]()
     for mount_path in mount_paths:
@@ -54,7 +56,7 @@ def build_document(parts: Parts, mount_paths: tuple[str, ...], *, generic_mount_
         if generic_mount_paths and get_mount_parameter(mount) in described:
             continue  # another mount of its type has the same paths
         described.add(get_mount_parameter(mount))
-        declared = parts.router.of(mount).table.paths
+        declared = parts.router.get_route(mount).table.paths
         for path in (*direct.PATHS, *declared) if mount_path == "sys/" else declared:
             _add_path(written, mount, path, generic=generic_mount_paths)
     return {

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.path import Path
 from strongroom_node.system import (
@@ -82,7 +82,7 @@ PATHS: tuple[Path, ...] = (
 )
 
 
-def declare_system_type(parts: Parts, core: "Core | None") -> EngineType:
+def declare_system_type(parts: Components, core: "Core | None") -> EngineType:
     """Declare the `sys/` engine type for one node. `core` is None in a worker."""
     return EngineType(
         name="system",

@@ -20,12 +20,12 @@ QUOTAS_MAX = 10_000
 
 async def list_quotas(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the rate limit quotas."""
-    return listing(sorted(engine.parts.quotas.rules()))
+    return listing(sorted(engine.parts.quotas.get_rules()))
 
 
 async def read_quota(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a rate limit quota."""
-    rule = engine.parts.quotas.rules().get(request.get("name"))
+    rule = engine.parts.quotas.get_rules().get(request.get("name"))
     if rule is None:
         return None
     return Response(
@@ -63,7 +63,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
     )
-    known = engine.parts.quotas.rules()
+    known = engine.parts.quotas.get_rules()
     for other in known.values():
         if other.name != rule.name and (other.path, other.role) == (rule.path, rule.role):
             raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
@@ -85,24 +85,24 @@ def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
     if route is None:
         shown = path if path.endswith(("/", "*")) else path + "/"
         raise BadRequest(f'invalid mount path "{shown}"')
-    return route.mount.path if path.strip("/") + "/" == route.mount.path else route.one(path)
+    return route.mount.path if path.strip("/") + "/" == route.mount.path else route.canonicalize_path(path)
 
 
 async def delete_quota(engine: "SystemEngine", request: Request) -> None:
     """Delete a rate limit quota."""
-    if request.get("name") in engine.parts.quotas.rules():
+    if request.get("name") in engine.parts.quotas.get_rules():
         await engine.parts.quotas.delete(request.get("name"))
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the global quota configuration."""
-    config = msgspec.structs.asdict(engine.parts.quotas.config())
+    config = msgspec.structs.asdict(engine.parts.quotas.get_config())
     return Response(data={name: list(value) if isinstance(value, tuple) else value for name, value in config.items()})
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Update the global quota configuration."""
-    await engine.parts.quotas.configure(apply_request_fields(engine.parts.quotas.config(), request))
+    await engine.parts.quotas.configure(apply_request_fields(engine.parts.quotas.get_config(), request))
 
 
 _BY_ADDRESS = "requests are counted by client address; other groupings are a feature of Vault Enterprise."

@@ -5,7 +5,7 @@ No request field describes the new seal. Otherwise a caller could have the root 
 
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 async def read_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the staged seal and the progress of the change."""
-    return Response(data=engine.core.keeper.seal_change.status())
+    return Response(data=engine.core.keeper.seal_change.get_status())
 
 
 async def start_change(engine: "SystemEngine", request: Request) -> Response:
@@ -37,9 +37,9 @@ async def submit_key(engine: "SystemEngine", request: Request) -> Response:
     """Submit one key share. The last one changes the seal."""
     if not request.get("key"):
         raise BadRequest("'key' must be specified in request body as JSON")
-    with refusals():
+    with translate_errors():
         share = decode_share(request.get("key"))
-    status, warnings = await engine.core.keeper.seal_change.update(share, request.get("nonce", ""))
+    status, warnings = await engine.core.keeper.seal_change.submit_share(share, request.get("nonce", ""))
     return Response(data=status, warnings=warnings)
 
 

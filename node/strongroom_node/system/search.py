@@ -74,7 +74,7 @@ class _Search:
         if secret_filter.find_hidden_folder(folder) is not None:
             return None
         try:
-            view = parts.router.of(mount).engine.view
+            view = parts.router.get_route(mount).engine.view
         except NotFound:  # the mount was disabled during the scan
             return None
         while True:

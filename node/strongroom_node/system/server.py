@@ -88,7 +88,7 @@ async def read_metrics(engine: "SystemEngine", request: Request) -> Response:
 
 async def list_in_flight_requests(engine: "SystemEngine", _request: Request) -> Response:
     """List the requests in flight."""
-    return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.traffic.in_flight())))
+    return Response(raw=EncodedResponse(200, msgspec.json.encode(engine.core.traffic.list_in_flight())))
 
 
 _NAME = {"name": Text("Name of the logger.")}

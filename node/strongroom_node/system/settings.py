@@ -38,7 +38,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     if request.auth is None:
         raise PermissionDenied
     router = engine.parts.router
-    acl = engine.parts.rights.of(request.auth, request.identity_policies)
+    acl = engine.parts.rights.get_acl(request.auth, request.identity_policies)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     found: dict[str, Any] = {}
@@ -66,7 +66,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
 
 async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
     """Yield all settings in order, starting after the given position."""
-    for route in sorted(router.all(), key=lambda route: route.mount.path):
+    for route in sorted(router.iter_routes(), key=lambda route: route.mount.path):
         for number, path in enumerate(route.table.paths):
             if not path.setting or route.mount.tainted:
                 continue
@@ -103,7 +103,7 @@ def _fill_pattern(path: Path, name: str) -> str:
 
 
 def _is_read_allowed(router: Router, acl: ACL, path: Path, whole: str) -> bool:
-    spelling = router.spelling(whole)
+    spelling = router.find_spelling(whole)
     if spelling is not None:
         acl, whole = acl.with_spelling(spelling), spelling.one(whole)
     decision = acl.check(Operation.READ, whole, {})

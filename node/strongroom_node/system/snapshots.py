@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.cluster.interface import Archives
+from strongroom_node.core.cluster.interface import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 GZIP = "application/gzip"
 
 
-def require_snapshot_support(engine: "SystemEngine") -> Archives:
+def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
     """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
     archives = engine.core.cluster.archives
     if archives is None:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.core.parts import Parts
+from strongroom_node.core.parts import Components
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
@@ -66,7 +66,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     leases, registry = request.get("leases") or {}, engine.core.parts.watchers
     previous = validate_indexes(request.get("paths") or {}, leases)
     # Compile large policies now, so that polling does not have to.
-    acl = await engine.parts.rights.read(request.auth, request.identity_policies)
+    acl = await engine.parts.rights.load_acl(request.auth, request.identity_policies)
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         request.is_allowed = False
         raise PolicyDenied
@@ -82,16 +82,16 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 
 
 def _check(
-    parts: Parts, cache: IndexCache, caller: _Caller, previous: Indexes, leases: frozenset[str]
+    parts: Components, cache: IndexCache, caller: _Caller, previous: Indexes, leases: frozenset[str]
 ) -> Result | None:
     """Compute the result from the current state and the token's current permissions."""
     entry = parts.tokens.lookup(caller.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
     if entry is None or not is_valid or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
         return compare_indexes(previous, dict.fromkeys(previous, _DENIED))
-    policies = parts.identity.policies_for(entry.entity_id) if entry.entity_id else ()
+    policies = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
     try:
-        acl = parts.rights.of(entry, policies, at_once=False)
+        acl = parts.rights.get_acl(entry, policies, at_once=False)
     except PolicyNotCompiled:
         return build_empty_result(POLICIES_CHANGED)
     current: dict[str, int | str] = {}
@@ -105,7 +105,7 @@ def _check(
     return compare_indexes(previous, current)
 
 
-def _look_up_lease(parts: Parts, entry: TokenEntry, lease_id: str) -> int | str:
+def _look_up_lease(parts: Components, entry: TokenEntry, lease_id: str) -> int | str:
     """Return 1 for a valid lease of the token, and 0 once it is revoked or has expired.
 
     The record's own index would also wake the client for each of its renewals.
@@ -118,13 +118,13 @@ def _look_up_lease(parts: Parts, entry: TokenEntry, lease_id: str) -> int | str:
     return 0 if 0 < lease.expire_time <= parts.now() else 1
 
 
-def _look_up_path(parts: Parts, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
+def _look_up_path(parts: Components, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
     A denial does not reveal whether the path exists.
     """
     try:
-        route, spelling = parts.router.find(path), parts.router.spelling(path)
+        route, spelling = parts.router.find(path), parts.router.find_spelling(path)
     except NotFound:  # the mount's plugin is not installed
         return _DENIED, 0
     operation = Operation.LIST if path.endswith("/") else Operation.READ

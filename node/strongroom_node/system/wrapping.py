@@ -50,7 +50,7 @@ async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Res
 
 async def read_public_key(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Return the public key for JWT wrapping tokens in Vault's format: its coordinates as two large integers."""
-    x, y = await engine.parts.wrapping.public_key()
+    x, y = await engine.parts.wrapping.get_public_key()
     data = {"jwt_x": msgspec.Raw(str(x).encode()), "jwt_y": msgspec.Raw(str(y).encode()), "jwt_curve": "p521"}
     return Response(data=data)
 

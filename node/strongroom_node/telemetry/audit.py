@@ -7,12 +7,12 @@ from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 
 if TYPE_CHECKING:
-    from strongroom_node.audit.manager import Auditing
+    from strongroom_node.audit.manager import AuditManager
 
 _MILLISECONDS: Final = 1000.0
 
 
-def register_audit_metrics(auditing: "Auditing", metrics: Metrics) -> None:
+def register_audit_metrics(auditing: "AuditManager", metrics: Metrics) -> None:
     """Register a node's audit metrics."""
     broker = auditing.broker
     metrics.watched += [
@@ -23,7 +23,7 @@ def register_audit_metrics(auditing: "Auditing", metrics: Metrics) -> None:
     metrics.readings.append(lambda: _collect_readings(auditing))
 
 
-def _collect_readings(auditing: "Auditing") -> Iterator[MetricReading]:
+def _collect_readings(auditing: "AuditManager") -> Iterator[MetricReading]:
     yield MetricReading("audit.spool.bytes", auditing.spool.size)
-    for feeder in auditing.feeders:
+    for feeder in auditing.deliveries:
         yield MetricReading("audit.device.lag", feeder.lag_seconds, (("device", feeder.path),))

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.expiration.index import system_key
-from strongroom_node.expiration.key_scan import number_of, pages
+from strongroom_node.expiration.index import build_system_key
+from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from strongroom_node.core.connections import Configured
+    from strongroom_node.core.connections import ConfiguredSystem
     from strongroom_node.core.core import Core
-    from strongroom_node.core.parts import Parts
+    from strongroom_node.core.parts import Components
 
 _DUE_DIGITS: Final = 16
 
@@ -34,8 +34,10 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     is_sealed = core.parts.barrier.is_sealed
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
-    yield MetricReading("core.in_flight_requests", len(core.traffic.in_flight()))
-    yield MetricReading("core.locked_users", sum(len(some) for some in core.parts.lockout.locked(core.now()).values()))
+    yield MetricReading("core.in_flight_requests", len(core.traffic.list_in_flight()))
+    yield MetricReading(
+        "core.locked_users", sum(len(some) for some in core.parts.lockout.list_locked(core.now()).values())
+    )
     yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
     if core.keeper.has_recovery_keys:
         yield MetricReading("seal.unreachable.time", core.keeper.seal_unreachable_seconds * 1000.0)
@@ -56,9 +58,9 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
         yield from _collect_connection_readings(core.parts)
 
 
-def _collect_connection_readings(parts: "Parts") -> Iterator[MetricReading]:
+def _collect_connection_readings(parts: "Components") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
-    for found in parts.connections.configured(parts.router):
+    for found in parts.connections.list_configured(parts.router):
         if found.system.state != "unused":
             yield MetricReading(
                 "connections.up",
@@ -67,7 +69,7 @@ def _collect_connection_readings(parts: "Parts") -> Iterator[MetricReading]:
             )
 
 
-def _build_connection_labels(found: "Configured") -> Labels:
+def _build_connection_labels(found: "ConfiguredSystem") -> Labels:
     return (("connection", found.name), ("mount", found.mount.path))
 
 
@@ -104,20 +106,20 @@ class UsageCollector:
     async def _scan_usage(self) -> AsyncIterator[MetricReading]:
         barrier = self._core.parts.barrier
         leases = barrier.view("lease/")
-        yield MetricReading("token.count", await number_of(barrier.view("token/"), "id"))
-        yield MetricReading("expire.num_leases", await number_of(leases, "id"))
-        yield MetricReading("expire.num_irrevocable_leases", await number_of(leases, "irrevocable"))
-        yield MetricReading("identity.num_entities", await number_of(barrier.view("identity/"), "entity/id"))
+        yield MetricReading("token.count", await count_keys(barrier.view("token/"), "id"))
+        yield MetricReading("expire.num_leases", await count_keys(leases, "id"))
+        yield MetricReading("expire.num_irrevocable_leases", await count_keys(leases, "irrevocable"))
+        yield MetricReading("identity.num_entities", await count_keys(barrier.view("identity/"), "entity/id"))
         settings = self._metrics.settings
         ends = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
-        async for keys in pages(leases, "due"):
+        async for keys in iter_key_pages(leases, "due"):
             ends.add(keys)
         for reading in ends.readings():
             yield reading
         if self._core.is_active:
             parts = self._core.parts
-            for found in parts.connections.configured(parts.router):
-                held = await number_of(leases, "held/" + system_key(found.mount.accessor, found.name))
+            for found in parts.connections.list_configured(parts.router):
+                held = await count_keys(leases, "held/" + build_system_key(found.mount.accessor, found.name))
                 yield MetricReading("connections.held_leases", held, _build_connection_labels(found))
 
     def _drop_unmounted_series(self) -> None:

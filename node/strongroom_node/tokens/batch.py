@@ -30,7 +30,7 @@ _HEADER_BYTES: Final = 1 + _SALT_BYTES + _NONCE_BYTES
 _CONTEXT: Final = b"strongroom batch token\x01"
 
 
-class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class BatchClaims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The contents of a batch token. Times are Unix seconds, durations are seconds, and `parent` is a salted ID."""
 
     parent: str = ""
@@ -47,17 +47,17 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 _ENCODER = msgspec.msgpack.Encoder()
-_DECODER = msgspec.msgpack.Decoder(Claims)
+_DECODER = msgspec.msgpack.Decoder(BatchClaims)
 
 
-def new_key() -> bytes:
+def generate_key() -> bytes:
     """Generate a batch key. A rekey replaces this key, which invalidates all existing batch tokens."""
     return random_bytes(KEY_BYTES)
 
 
-def seal(key: bytes, entry: TokenEntry) -> str:
+def encrypt_token(key: bytes, entry: TokenEntry) -> str:
     """Encrypt an entry into a batch token. Raise BadRequest if the token would exceed the length limit."""
-    claims = Claims(
+    claims = BatchClaims(
         parent=entry.parent,
         policies=entry.policies,
         path=entry.path,
@@ -78,7 +78,7 @@ def seal(key: bytes, entry: TokenEntry) -> str:
     return token
 
 
-def unseal(key: bytes, token: str, token_key: str) -> TokenEntry | None:
+def decrypt_token(key: bytes, token: str, token_key: str) -> TokenEntry | None:
     """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
     `token_key` becomes the entry's key.
@@ -106,7 +106,7 @@ def _cipher(key: bytes, header: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, _CONTEXT + header[1 : 1 + _SALT_BYTES], "sha256"))
 
 
-def _build_entry(claims: Claims, token_key: str) -> TokenEntry:
+def _build_entry(claims: BatchClaims, token_key: str) -> TokenEntry:
     return TokenEntry(
         key=token_key,
         parent=claims.parent,

@@ -11,15 +11,15 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import DEFAULT, NOT_ASSIGNABLE, ROOT, deduplicated, sanitized
+from strongroom_node.tokens.policies import DEFAULT, NOT_ASSIGNABLE, ROOT, deduplicate_names, sanitize_policies
 from strongroom_node.tokens.roles import TokenRole
-from strongroom_node.tokens.ttl import Limits, Wish, grant, lesser
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
 
 _DISPLAY_NAME_CHARACTERS_MAX: Final = 4096
-_DISPLAY_NAME_REFUSED: Final = re.compile(r"[^a-zA-Z0-9-]")
+_DISPLAY_NAME_INVALID: Final = re.compile(r"[^a-zA-Z0-9-]")
 
 
-class Asked(msgspec.Struct, frozen=True):
+class TokenRequest(msgspec.Struct, frozen=True):
     """The parameters of a token creation request. Durations are in seconds; 0 means unset."""
 
     id: str = ""
@@ -46,7 +46,7 @@ class Asked(msgspec.Struct, frozen=True):
         return f"<Asked {self.display_name or self.type}>"
 
 
-class Circumstances(msgspec.Struct, frozen=True):
+class CreationContext(msgspec.Struct, frozen=True):
     """The context of a token creation request: its path, sudo capability, TTL limits and time.
 
     `entity_id` is the entity resolved from the requested alias.
@@ -55,25 +55,25 @@ class Circumstances(msgspec.Struct, frozen=True):
     path: str
     is_orphan_path: bool
     is_sudo: bool
-    limits: Limits
+    limits: TTLLimits
     now: float
     entity_id: str = ""
 
 
-class Draft(msgspec.Struct, frozen=True):
+class TokenDraft(msgspec.Struct, frozen=True):
     """The token to create, and warnings for the caller."""
 
     entry: TokenEntry
     warnings: list[str]
 
 
-def asked(request: Request) -> Asked:
+def parse_token_request(request: Request) -> TokenRequest:
     """Parse a token creation request. Raise BadRequest for invalid values."""
     given = request.fields
     uses = given.get("num_uses", 0)
     if uses < 0:
         raise BadRequest("number of uses cannot be negative")
-    return Asked(
+    return TokenRequest(
         id=given.get("id", ""),
         policies=tuple(given.get("policies", ())),
         meta=given.get("meta", {}),
@@ -102,7 +102,7 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
     return parent
 
 
-def require_alias(wish: Asked, role: TokenRole | None) -> str:
+def require_alias(wish: TokenRequest, role: TokenRole | None) -> str:
     """Return the requested entity alias in lowercase, or "" if none. Raise BadRequest unless the role allows it."""
     if not wish.entity_alias:
         return ""
@@ -114,7 +114,7 @@ def require_alias(wish: Asked, role: TokenRole | None) -> str:
     return alias
 
 
-def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circumstances) -> Draft:
+def draft_token(wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext) -> TokenDraft:
     """Determine the properties of the new token. Raise BadRequest if the request is not allowed."""
     kind = _resolve_token_type(wish, role)
     _validate_custom_id(wish.id, is_sudo=around.is_sudo)
@@ -145,39 +145,39 @@ def draft(wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circu
 
 
 def _apply_lifetime(
-    entry: TokenEntry, wish: Asked, parent: TokenEntry, role: TokenRole | None, around: Circumstances
-) -> Draft:
+    entry: TokenEntry, wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
+) -> TokenDraft:
     explicit_max, period, warnings = _apply_role_limits(wish, role)
     ttl, is_root = wish.ttl, ROOT in entry.policies
     ends = 0.0
     if period > 0 or ttl > 0 or not is_root:
-        granted = grant(
-            Wish(ttl=ttl, period=period, explicit_max_ttl=explicit_max), around.limits, around.now, around.now
+        granted = compute_ttl(
+            RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max), around.limits, around.now, around.now
         )
         ttl, ends = granted.ttl, granted.expire_time
         warnings += granted.warnings
     elif explicit_max > 0:
         ttl, ends = explicit_max, around.now + explicit_max
     if ttl:
-        return Draft(replace(entry, creation_ttl=ttl, expire_time=ends), warnings)
+        return TokenDraft(replace(entry, creation_ttl=ttl, expire_time=ends), warnings)
     if parent.creation_ttl:
         raise BadRequest("expiring root tokens cannot create non-expiring root tokens")
     # A non-expiring root token is not renewable and has no bound CIDRs: it is the access of last resort.
-    return Draft(replace(entry, renewable=False, bound_cidrs=()), warnings)
+    return TokenDraft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 
-def _apply_role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, float, list[str]]:
+def _apply_role_limits(wish: TokenRequest, role: TokenRole | None) -> tuple[float, float, list[str]]:
     """Return the explicit max TTL and period as limited by the role, with warnings if request and role both set one."""
     if role is None:
         return wish.explicit_max_ttl, wish.period, []
     warnings = []
-    explicit_max = lesser(wish.explicit_max_ttl, role.token_explicit_max_ttl)
+    explicit_max = min_positive(wish.explicit_max_ttl, role.token_explicit_max_ttl)
     if wish.explicit_max_ttl and role.token_explicit_max_ttl:
         warnings.append(
             "Explicit max TTL specified both during creation call and in role; "
             f"using the lesser value of {int(explicit_max)} seconds"
         )
-    period = lesser(wish.period, role.token_period)
+    period = min_positive(wish.period, role.token_period)
     if wish.period and role.token_period:
         warnings.append(
             f"Period specified both during creation call and in role; using the lesser value of {int(period)} seconds"
@@ -185,7 +185,7 @@ def _apply_role_limits(wish: Asked, role: TokenRole | None) -> tuple[float, floa
     return explicit_max, period, warnings
 
 
-def _resolve_token_type(wish: Asked, role: TokenRole | None) -> str:
+def _resolve_token_type(wish: TokenRequest, role: TokenRole | None) -> str:
     kind = wish.type
     if role is not None:
         if role.token_type in {"service", "batch"}:
@@ -203,9 +203,11 @@ def _resolve_token_type(wish: Asked, role: TokenRole | None) -> str:
     ):
         if value:
             raise BadRequest(f'batch tokens cannot have "{name}" set')
-    if role is not None and role.limits:
+    if role is not None and role.service_only_limits:
         # A batch token is not stored, so these limits could not be enforced.
-        raise BadRequest(f'the role sets "{role.limits[0]}", which batch tokens cannot have: ask for type "service"')
+        raise BadRequest(
+            f'the role sets "{role.service_only_limits[0]}", which batch tokens cannot have: ask for type "service"'
+        )
     return "batch"
 
 
@@ -220,36 +222,38 @@ def _validate_custom_id(token: str, *, is_sudo: bool) -> None:
         raise BadRequest("custom token ID cannot have a '.' in the value")
 
 
-def _resolve_policies(wish: Asked, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool) -> tuple[str, ...]:
-    if role is not None and role.rules_policies:
+def _resolve_policies(
+    wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool
+) -> tuple[str, ...]:
+    if role is not None and role.restricts_policies:
         found = _resolve_role_policies(wish, parent, role)
     elif not wish.policies:
-        found = sanitized(parent.policies, add_default=False)
+        found = sanitize_policies(parent.policies, add_default=False)
     elif is_sudo:
-        found = sanitized(wish.policies, add_default=not wish.no_default_policy)
+        found = sanitize_policies(wish.policies, add_default=not wish.no_default_policy)
     else:
         # `default` grants nothing sensitive, but a child inherits it only from a parent that has it.
-        theirs = sanitized(parent.policies, add_default=False)
-        if not set(sanitized(wish.policies, add_default=False)) <= set(theirs):
+        theirs = sanitize_policies(parent.policies, add_default=False)
+        if not set(sanitize_policies(wish.policies, add_default=False)) <= set(theirs):
             raise BadRequest("child policies must be subset of parent")
-        found = sanitized(wish.policies, add_default=DEFAULT in theirs and not wish.no_default_policy)
-    is_asked_for = DEFAULT in sanitized(wish.policies, add_default=False)
+        found = sanitize_policies(wish.policies, add_default=DEFAULT in theirs and not wish.no_default_policy)
+    is_asked_for = DEFAULT in sanitize_policies(wish.policies, add_default=False)
     if wish.no_default_policy or (role is not None and role.token_no_default_policy and not is_asked_for):
         found = tuple(name for name in found if name != DEFAULT)
     return found
 
 
-def _resolve_role_policies(wish: Asked, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
+def _resolve_role_policies(wish: TokenRequest, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
     add_default = (
         not wish.no_default_policy
         and not role.token_no_default_policy
         and DEFAULT not in role.disallowed_policies
         and not matches_any(DEFAULT, role.disallowed_policies_glob)
     )
-    found = sanitized(wish.policies, add_default=add_default) if wish.policies else ()
+    found = sanitize_policies(wish.policies, add_default=add_default) if wish.policies else ()
     if role.allowed_policies or role.allowed_policies_glob:
-        allowed = sanitized(role.allowed_policies, add_default=add_default)
-        globs = deduplicated(role.allowed_policies_glob)
+        allowed = sanitize_policies(role.allowed_policies, add_default=add_default)
+        globs = deduplicate_names(role.allowed_policies_glob)
         for name in found:
             if name not in allowed and not matches_any(name, globs):
                 raise BadRequest(
@@ -258,7 +262,7 @@ def _resolve_role_policies(wish: Asked, parent: TokenEntry, role: TokenRole) -> 
                 )
         found = found or allowed
     else:
-        found = found or sanitized(parent.policies, add_default=add_default)
+        found = found or sanitize_policies(parent.policies, add_default=add_default)
     for name in found:
         if name in role.disallowed_policies or matches_any(name, role.disallowed_policies_glob):
             raise BadRequest(f'token policy "{name}" is disallowed by this role')
@@ -278,7 +282,7 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str
         raise BadRequest("batch tokens cannot be root tokens")
 
 
-def _is_orphan(wish: Asked, role: TokenRole | None, around: Circumstances) -> bool:
+def _is_orphan(wish: TokenRequest, role: TokenRole | None, around: CreationContext) -> bool:
     if role is not None:
         return role.orphan
     if wish.no_parent:
@@ -295,14 +299,14 @@ def _resolve_bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orpha
     return () if is_orphan else parent.bound_cidrs
 
 
-def _resolve_num_uses(wish: Asked, role: TokenRole | None) -> int:
-    return wish.num_uses if role is None else int(lesser(wish.num_uses, role.token_num_uses))
+def _resolve_num_uses(wish: TokenRequest, role: TokenRole | None) -> int:
+    return wish.num_uses if role is None else int(min_positive(wish.num_uses, role.token_num_uses))
 
 
 def _sanitize_display_name(name: str) -> str:
     if len(name) > _DISPLAY_NAME_CHARACTERS_MAX:
         raise BadRequest(f"display_name has more than {_DISPLAY_NAME_CHARACTERS_MAX} characters")
-    return _DISPLAY_NAME_REFUSED.sub("-", f"token-{name}").removesuffix("-") if name else "token"
+    return _DISPLAY_NAME_INVALID.sub("-", f"token-{name}").removesuffix("-") if name else "token"
 
 
 def _parse_duration_field(request: Request, name: str) -> float:

@@ -18,9 +18,9 @@ from strongroom_node.tokens.responses import TOKEN_DETAILS
 from strongroom_node.tokens.role_paths import ROLE_PATHS
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.store import require_renewable
-from strongroom_node.tokens.ttl import Grant, Wish, grant, lesser
+from strongroom_node.tokens.ttl import GrantedTTL, RequestedTTL, compute_ttl, min_positive
 
-ACCESSORS_PAGE: Final = 200
+ACCESSORS_PAGE_SIZE: Final = 200
 """Number of accessors listed before yielding to other requests; about 5 ms of work."""
 TIDY_STARTED: Final = (
     "Tidy operation successfully started. Any information from the operation will be printed to Vault's server logs."
@@ -31,7 +31,7 @@ TIDY_RUNNING: Final = "Tidy operation already in progress."
 # --- creating
 
 
-async def create(engine: TokenEngine, request: Request) -> Response:
+async def create_child(engine: TokenEngine, request: Request) -> Response:
     """Create a child of the calling token."""
     return await _create_token(engine, request, None)
 
@@ -44,7 +44,7 @@ async def create_orphan(engine: TokenEngine, request: Request) -> Response:
 async def create_by_role(engine: TokenEngine, request: Request) -> Response:
     """Create a token against a role."""
     name = request.get("role_name")
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f"unknown role {name}")
     return await _create_token(engine, request, role)
@@ -55,19 +55,19 @@ async def _create_token(
 ) -> Response:
     support = engine.support
     parent = creation.require_parent(request.auth)
-    wish = creation.asked(request)
+    wish = creation.parse_token_request(request)
     alias = creation.require_alias(wish, role)
-    around = creation.Circumstances(
+    around = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
         is_sudo=wish.needs_sudo and support.is_sudo(request),
-        limits=support.limits(request.path),
+        limits=support.get_ttl_limits(request.path),
         now=engine.store.now(),
-        entity_id=await support.entity_for_alias(alias) if alias else "",
+        entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
-    draft = creation.draft(wish, parent, role, around)
+    draft = creation.draft_token(wish, parent, role, around)
     token, entry = await engine.store.create(draft.entry, token=wish.id)
-    auth = responses.auth(entry, token, support.identity_policies(entry.entity_id) if entry.entity_id else ())
+    auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *missing])
 
@@ -75,7 +75,7 @@ async def _create_token(
 # --- looking up
 
 
-async def lookup(engine: TokenEngine, request: Request) -> Response:
+async def lookup_token(engine: TokenEngine, request: Request) -> Response:
     """Return the properties of a token, by default the calling token."""
     token = request.get("token", "") or request.token
     entry = request.auth if token == request.token and request.auth is not None else engine.store.lookup(token)
@@ -97,8 +97,8 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 
 
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
-    identity = engine.support.identity_policies(entry.entity_id) if entry.entity_id else ()
-    return Response(data=responses.description(entry, token, identity, engine.store.now()))
+    identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    return Response(data=responses.describe_token(entry, token, identity, engine.store.now()))
 
 
 def _lookup_by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:
@@ -118,11 +118,11 @@ def _require_accessor(request: Request) -> str:
 async def list_accessors(engine: TokenEngine, request: Request) -> Response | None:
     """List all accessors, or one page of them. A page starts after the last accessor of the previous page."""
     last, limit = request.page
-    after = engine.store.accessor_name(last)
+    after = engine.store.get_accessor_cursor(last)
     found: list[str] = []
     while limit < 0 or len(found) < limit:
-        wanted = ACCESSORS_PAGE if limit < 0 else min(limit - len(found), ACCESSORS_PAGE)
-        page, after = engine.store.accessors(after, wanted)
+        wanted = ACCESSORS_PAGE_SIZE if limit < 0 else min(limit - len(found), ACCESSORS_PAGE_SIZE)
+        page, after = engine.store.list_accessors(after, wanted)
         found += page
         if not after:
             break
@@ -133,7 +133,7 @@ async def list_accessors(engine: TokenEngine, request: Request) -> Response | No
 # --- renewing
 
 
-async def renew(engine: TokenEngine, request: Request) -> Response:
+async def renew_token(engine: TokenEngine, request: Request) -> Response:
     """Renew a token."""
     token = request.get("token", "")
     if not token:
@@ -160,42 +160,44 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
     wished = await _resolve_renewal_ttls(engine, request, entry)
-    limits = engine.support.limits(entry.path)
+    limits = engine.support.get_ttl_limits(entry.path)
 
-    def decide(stored: TokenEntry) -> Grant:
+    def decide(stored: TokenEntry) -> GrantedTTL:
         wish = msgspec.structs.replace(
             wished,
             increment=increment,
-            max_ttl=lesser(stored.max_ttl, wished.max_ttl),
-            explicit_max_ttl=lesser(stored.explicit_max_ttl, wished.explicit_max_ttl),
+            max_ttl=min_positive(stored.max_ttl, wished.max_ttl),
+            explicit_max_ttl=min_positive(stored.explicit_max_ttl, wished.explicit_max_ttl),
         )
-        return grant(wish, limits, stored.creation_time, engine.store.now())
+        return compute_ttl(wish, limits, stored.creation_time, engine.store.now())
 
     renewed, granted = await engine.store.renew(entry, decide)
-    identity = engine.support.identity_policies(entry.entity_id) if entry.entity_id else ()
-    auth = responses.auth(renewed, token, identity)
+    identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    auth = responses.build_auth(renewed, token, identity)
     auth.lease_duration = int(granted.ttl)
     return Response(auth=auth, warnings=granted.warnings)
 
 
-async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> Wish:
+async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> RequestedTTL:
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
-    same = Wish(ttl=entry.ttl, period=entry.period)
+    same = RequestedTTL(ttl=entry.ttl, period=entry.period)
     if not entry.path.startswith("auth/token/"):
         params = await engine.support.renew_login(entry, request)
-        return same if params is None else Wish(ttl=params.ttl, period=params.period, max_ttl=params.max_ttl)
+        return same if params is None else RequestedTTL(ttl=params.ttl, period=params.period, max_ttl=params.max_ttl)
     if not entry.role:
         return same
-    role = engine.role(entry.role)
+    role = engine.get_role(entry.role)
     if role is None:
         raise BadRequest(f'failed to renew entry: original token role "{entry.role}" could not be found, not renewing')
-    return Wish(ttl=entry.ttl, period=role.token_period or entry.period, explicit_max_ttl=role.token_explicit_max_ttl)
+    return RequestedTTL(
+        ttl=entry.ttl, period=role.token_period or entry.period, explicit_max_ttl=role.token_explicit_max_ttl
+    )
 
 
 # --- revoking
 
 
-async def revoke(engine: TokenEngine, request: Request) -> None:
+async def revoke_token(engine: TokenEngine, request: Request) -> None:
     """Revoke a token and its children. An unknown token is treated as already revoked."""
     token = request.get("token", "")
     if not token:
@@ -245,7 +247,7 @@ def _require_revocable(entry: TokenEntry) -> None:
         raise BadRequest("batch tokens cannot be revoked")
 
 
-async def tidy(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background cleanup of dangling token data."""
     started = engine.support.start_tidy("tokens")
     return Response(warnings=[TIDY_STARTED if started else TIDY_RUNNING], status=202)
@@ -274,7 +276,7 @@ _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
 _INCREMENT: Final[dict[str, Field]] = {"increment": Duration("How many seconds from now the token should last.")}
 
 PATHS: Final = (
-    Path("create", fields=_CREATE, update=create, help="Make a token."),
+    Path("create", fields=_CREATE, update=create_child, help="Make a token."),
     Path("create-orphan", fields=_CREATE, update=create_orphan, help="Make a token without a parent."),
     Path(
         "create/{role_name}",
@@ -285,8 +287,8 @@ PATHS: Final = (
     Path(
         "lookup",
         fields=_TOKEN,
-        read=lookup,
-        update=lookup,
+        read=lookup_token,
+        update=lookup_token,
         where=Where.ANY,
         answer=TOKEN_DETAILS,
         help="Show a token's properties.",
@@ -315,14 +317,14 @@ PATHS: Final = (
         sudo=True,
         help="List the accessors of all tokens.",
     ),
-    Path("renew", fields={**_TOKEN, **_INCREMENT}, update=renew, help="Renew a token."),
+    Path("renew", fields={**_TOKEN, **_INCREMENT}, update=renew_token, help="Renew a token."),
     Path("renew-self", fields={**_TOKEN, **_INCREMENT}, update=renew_self, help="Renew the caller's token."),
     Path("renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew by accessor."),
-    Path("revoke", fields=_TOKEN, update=revoke, help="Revoke a token and its children."),
+    Path("revoke", fields=_TOKEN, update=revoke_token, help="Revoke a token and its children."),
     Path("revoke-self", update=revoke_self, help="Revoke the caller's token and its children."),
     Path("revoke-accessor", fields=_ACCESSOR, update=revoke_accessor, help="Revoke by accessor."),
     Path("revoke-orphan", fields=_TOKEN, update=revoke_orphan, help="Revoke a token, sparing its children."),
-    Path("tidy", update=tidy, help="Clean up after errors of the past."),
+    Path("tidy", update=tidy_tokens, help="Clean up after errors of the past."),
     *ROLE_PATHS,
 )
 

@@ -18,22 +18,22 @@ TOKEN_CHARACTERS_MAX: Final = 8192
 _ACCESSOR_DOMAIN: Final = b"accessor\x00"
 
 
-def new_service_token() -> str:
+def generate_service_token() -> str:
     """Generate a service token."""
     return SERVICE_PREFIX + random_base62(RANDOM_CHARACTERS)
 
 
-def new_accessor() -> str:
+def generate_accessor() -> str:
     """Generate a token accessor."""
     return random_base62(RANDOM_CHARACTERS)
 
 
-def new_salt() -> bytes:
+def generate_salt() -> bytes:
     """Generate a salt. A cluster does this only once."""
     return random_bytes(SALT_BYTES)
 
 
-def salted_id(salt: bytes, token: str) -> str:
+def hash_token(salt: bytes, token: str) -> str:
     """Return a token's storage key: `h` followed by its keyed BLAKE2b-256 (RFC 7693, section 2.9) in hexadecimal.
 
     Reading the store therefore reveals no tokens, and the timing of a lookup by this key leaks nothing.
@@ -41,6 +41,6 @@ def salted_id(salt: bytes, token: str) -> str:
     return "h" + blake2b(token.encode("utf-8", "surrogatepass"), key=salt, digest_size=32).hexdigest()
 
 
-def salted_accessor(salt: bytes, accessor: str) -> str:
+def hash_accessor(salt: bytes, accessor: str) -> str:
     """Return an accessor's storage key. It never equals the salted ID of a token with the same string."""
     return blake2b(_ACCESSOR_DOMAIN + accessor.encode("utf-8", "surrogatepass"), key=salt, digest_size=32).hexdigest()

@@ -8,28 +8,32 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
-from strongroom_node.tokens.creation import Draft
-from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, sanitized
-from strongroom_node.tokens.ttl import Limits, Wish, grant
+from strongroom_node.tokens.creation import TokenDraft
+from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, sanitize_policies
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
 _FORCED: Final = ("service", "batch")
 
 
-class Place(msgspec.Struct, frozen=True):
+class LoginContext(msgspec.Struct, frozen=True):
     """The context of a login: the request path, and the mount's token type and TTL limits."""
 
     path: str
     token_type: str
-    limits: Limits
+    limits: TTLLimits
 
 
-def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], place: Place, now: float) -> Draft:
+def draft_login_token(
+    login: Login, entity_id: str, identity_policies: tuple[str, ...], place: LoginContext, now: float
+) -> TokenDraft:
     """Determine the properties of a login's token. Raise BadRequest for policies that a login may not grant."""
     wished = login.token
-    policies = sanitized(wished.policies, add_default=not wished.no_default_policy)
-    _require_assignable(sanitized([*policies, *identity_policies], add_default=False))
-    wish = Wish(ttl=wished.ttl, period=wished.period, max_ttl=wished.max_ttl, explicit_max_ttl=wished.explicit_max_ttl)
-    granted = grant(wish, place.limits, now, now)
+    policies = sanitize_policies(wished.policies, add_default=not wished.no_default_policy)
+    _require_assignable(sanitize_policies([*policies, *identity_policies], add_default=False))
+    wish = RequestedTTL(
+        ttl=wished.ttl, period=wished.period, max_ttl=wished.max_ttl, explicit_max_ttl=wished.explicit_max_ttl
+    )
+    granted = compute_ttl(wish, place.limits, now, now)
     kind, warnings = _resolve_token_type(wished, place.token_type), list(granted.warnings)
     entry = TokenEntry(
         key="",
@@ -57,12 +61,12 @@ def draft(login: Login, entity_id: str, identity_policies: tuple[str, ...], plac
         )
     elif wished.num_uses:
         warnings.append("token_num_uses has no effect: the mount makes batch tokens only, whose uses nobody counts")
-    return Draft(entry, warnings)
+    return TokenDraft(entry, warnings)
 
 
 def _resolve_token_type(wished: TokenParams, of_mount: str) -> str:
     """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
-    kind = kind_of_token(wished.type, of_mount)
+    kind = get_token_type(wished.type, of_mount)
     return "service" if wished.num_uses and of_mount not in _FORCED else kind
 
 
@@ -74,7 +78,7 @@ def _require_assignable(policies: tuple[str, ...]) -> None:
             raise BadRequest(f'cannot assign policy "{name}"')
 
 
-def kind_of_token(wished: str, of_mount: str) -> str:
+def get_token_type(wished: str, of_mount: str) -> str:
     """Return "service" or "batch".
 
     The order of precedence is the mount's forced type, the requested type, then the mount's default.

@@ -8,7 +8,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.roles import ROLES, TokenRole
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 
 
 class TokenSupport(Protocol):
@@ -20,13 +20,13 @@ class TokenSupport(Protocol):
     def policy_exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""
 
-    def identity_policies(self, entity_id: str) -> tuple[str, ...]:
+    def get_identity_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the policies of an entity and its groups."""
 
-    async def entity_for_alias(self, alias: str) -> str:
+    async def resolve_entity_alias(self, alias: str) -> str:
         """Return the ID of the entity that has this alias on the token mount, creating the entity if needed."""
 
-    def limits(self, path: str) -> Limits:
+    def get_ttl_limits(self, path: str) -> TTLLimits:
         """Return the default and maximum lease TTL of the mount that serves a path."""
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
@@ -47,6 +47,6 @@ class TokenEngine(Engine):
         self.store = store
         self.support = support
 
-    def role(self, name: str) -> TokenRole | None:
+    def get_role(self, name: str) -> TokenRole | None:
         """Return the token role with this name, or None."""
         return ROLES.get(self.store.view, name)

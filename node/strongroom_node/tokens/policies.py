@@ -9,7 +9,7 @@ WRAPPING: Final = "response-wrapping"
 NOT_ASSIGNABLE: Final = frozenset({WRAPPING, "control-group"})
 
 
-def sanitized(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
+def sanitize_policies(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
     """Return policy names lowercased, stripped, deduplicated and sorted.
 
     `root` replaces all other policies. Otherwise `default` is added if `add_default` is set.
@@ -22,6 +22,6 @@ def sanitized(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
     return tuple(sorted(found))
 
 
-def deduplicated(names: Iterable[str]) -> tuple[str, ...]:
+def deduplicate_names(names: Iterable[str]) -> tuple[str, ...]:
     """Return names lowercased, stripped, deduplicated and sorted."""
     return tuple(sorted({name.strip().lower() for name in names} - {""}))

@@ -6,16 +6,16 @@ from strongroom_node.sdk.fields import Duration, Field, Map, StringList, Text, U
 from strongroom_node.sdk.response import Auth
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import sanitized
-from strongroom_node.tokens.ttl import remaining
+from strongroom_node.tokens.policies import sanitize_policies
+from strongroom_node.tokens.ttl import compute_remaining
 
 
-def auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> Auth:
+def build_auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> Auth:
     """Build the `auth` block for a created or renewed token. Pass an empty `token` if it must not be disclosed."""
     return Auth(
         client_token=token,
         accessor=entry.accessor,
-        policies=list(sanitized([*entry.policies, *identity_policies], add_default=False)),
+        policies=list(sanitize_policies([*entry.policies, *identity_policies], add_default=False)),
         token_policies=list(entry.policies),
         identity_policies=list(identity_policies),
         no_default_policy=entry.no_default_policy,
@@ -30,7 +30,7 @@ def auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> A
     )
 
 
-def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...], now: float) -> dict[str, Any]:
+def describe_token(entry: TokenEntry, token: str, identity_policies: tuple[str, ...], now: float) -> dict[str, Any]:
     """Build the data of a token lookup response."""
     data: dict[str, Any] = {
         "accessor": entry.accessor,
@@ -38,7 +38,7 @@ def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...
         "creation_ttl": int(entry.creation_ttl),
         "display_name": entry.display_name,
         "entity_id": entry.entity_id,
-        "expire_time": timestamp(entry.expire_time),
+        "expire_time": format_timestamp(entry.expire_time),
         "explicit_max_ttl": int(entry.explicit_max_ttl),
         "id": token,
         "meta": entry.meta or None,
@@ -46,15 +46,15 @@ def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...
         "orphan": entry.is_orphan,
         "path": entry.path,
         "policies": list(entry.policies),
-        "ttl": remaining(entry.expire_time, now),
+        "ttl": compute_remaining(entry.expire_time, now),
         "type": entry.type,
     }
     if entry.lease_id or entry.type == "batch":
         # The initial root token has no lease, so it has no lease fields.
-        data["issue_time"] = timestamp(entry.creation_time)
+        data["issue_time"] = format_timestamp(entry.creation_time)
         data["renewable"] = entry.renewable
     if entry.last_renewal:
-        data["last_renewal"] = timestamp(entry.last_renewal)
+        data["last_renewal"] = format_timestamp(entry.last_renewal)
         data["last_renewal_time"] = int(entry.last_renewal)
     if entry.role:
         data["role"] = entry.role
@@ -68,7 +68,7 @@ def description(entry: TokenEntry, token: str, identity_policies: tuple[str, ...
     return data
 
 
-def timestamp(at: float) -> str | None:
+def format_timestamp(at: float) -> str | None:
     """Format Unix seconds as RFC 3339. Return None for 0."""
     return format_micros(micros(at)) if at else None
 

@@ -12,11 +12,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.index import AT_ONCE, LeaseIndex
-from strongroom_node.expiration.lease import UNREADABLE
-from strongroom_node.expiration.pacing import Commits
+from strongroom_node.expiration.index import DUE_IMMEDIATELY, LeaseIndex
+from strongroom_node.expiration.lease import DECODE_ERRORS
+from strongroom_node.expiration.pacing import CommitPipeline
 from strongroom_node.tokens import ids
-from strongroom_node.tokens.record import decode_accessor, decode_entry, due_name, encode_entry
+from strongroom_node.tokens.record import build_due_name, decode_accessor, decode_entry, encode_entry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -37,16 +37,16 @@ class TokenTree:
         """Delete tokens and all their descendants. Return once all deletions are committed."""
         roots = dict.fromkeys(keys)
         stack = [(key, "") for key in reversed(roots)]
-        commits = Commits(self._index.turns)
+        commits = CommitPipeline(self._index.turns)
         while stack:
-            await commits.turn()
+            await commits.wait_for_slot()
             with self._view.transaction() as tx:
                 steps = STEPS_MAX
                 while stack and steps > 0:
                     steps -= self._revoke_next(tx, stack, roots, steps)
             commits.add(tx)
         await commits.finish()
-        self._index.wake()
+        self._index.notify_due()
 
     def _revoke_next(self, tx: Transaction, stack: list[tuple[str, str]], roots: dict[str, None], steps: int) -> int:
         """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost.
@@ -56,7 +56,7 @@ class TokenTree:
         key, parent = stack[-1]
         children = tx.list_page(f"parent/{key}", limit=steps)
         if children:
-            cost = self._mark(tx, key, "tree", is_root=key in roots)
+            cost = self._mark_revoked(tx, key, "tree", is_root=key in roots)
             stack.extend((child, key) for child in children)
             return cost + 1
         cost, is_gone = self._delete_token(tx, key, steps)
@@ -73,15 +73,15 @@ class TokenTree:
             with self._view.transaction() as tx:
                 children = tx.list_page(f"parent/{key}", limit=STEPS_MAX)
                 if len(children) == STEPS_MAX:
-                    self._mark(tx, key, "spare", is_root=True)
+                    self._mark_revoked(tx, key, "spare", is_root=True)
                 for child in children:
                     self._orphan_child(tx, key, child)
                 if len(children) < STEPS_MAX:
                     _, is_gone = self._delete_token(tx, key, STEPS_MAX)
                     if not is_gone:
-                        self._mark(tx, key, "spare", is_root=True)
+                        self._mark_revoked(tx, key, "spare", is_root=True)
             await tx.commit()
-        self._index.wake()
+        self._index.notify_due()
 
     def remove(self, tx: Transaction, key: str) -> None:
         """Delete a token that has no children and few leases, in a single transaction."""
@@ -93,7 +93,7 @@ class TokenTree:
         if packed is not None:
             tx.put("id/" + child, encode_entry(replace(decode_entry(packed), parent="")))
 
-    def _mark(self, tx: Transaction, key: str, how: str, *, is_root: bool) -> int:
+    def _mark_revoked(self, tx: Transaction, key: str, how: str, *, is_root: bool) -> int:
         """Mark a token as revoked, so that it is rejected from now on. Return the cost.
 
         Only the root of a revocation is scheduled in the expiration index, because its descendants are reachable from
@@ -105,8 +105,8 @@ class TokenTree:
             return 1
         marked = replace(entry, revoked=how)
         if is_root:
-            self._index.set_due(tx, due_name(entry), entry.due, AT_ONCE, key)
-            marked = replace(marked, due=AT_ONCE)
+            self._index.set_due(tx, build_due_name(entry), entry.due, DUE_IMMEDIATELY, key)
+            marked = replace(marked, due=DUE_IMMEDIATELY)
         tx.put("id/" + key, encode_entry(marked))
         return 3
 
@@ -118,13 +118,13 @@ class TokenTree:
         """
         cost = self._index.expire_secrets(tx, key, self._now(), steps)
         if cost >= steps:
-            self._mark(tx, key, "tree", is_root=True)
+            self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
         room = steps - cost
         cubbyhole = tx.at(self._cubbyholes).delete_tree(key, room)
         cost += cubbyhole + 1
         if cubbyhole >= room:
-            self._mark(tx, key, "tree", is_root=True)
+            self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False
         packed = tx.get("id/" + key)
         if packed is None:
@@ -133,12 +133,12 @@ class TokenTree:
         salt = tx.get("salt") or b""
         tx.delete("id/" + key)
         if entry.accessor:
-            tx.delete("accessor/" + ids.salted_accessor(salt, entry.accessor))
+            tx.delete("accessor/" + ids.hash_accessor(salt, entry.accessor))
         if entry.parent:
             tx.delete(f"parent/{entry.parent}/{key}")
-        self._index.set_due(tx, due_name(entry), entry.due, 0.0)
+        self._index.set_due(tx, build_due_name(entry), entry.due, 0.0)
         if entry.lease_id:
-            self._index.drop_token(tx, entry.lease_id)
+            self._index.delete_token(tx, entry.lease_id)
         return cost + 5, True
 
     # --- tidying
@@ -161,7 +161,7 @@ class TokenTree:
         while keys := self._view.walk(folder, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
-                    with suppress(*UNREADABLE):  # an unreadable token still exists
+                    with suppress(*DECODE_ERRORS):  # an unreadable token still exists
                         if is_lost(tx, key):
                             tx.delete(f"{folder}/{key}")
                             removed += 1

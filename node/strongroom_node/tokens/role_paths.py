@@ -7,7 +7,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.mount import TokenEngine
-from strongroom_node.tokens.roles import FIELDS, ROLES, TokenRole, shown, updated
+from strongroom_node.tokens.roles import FIELDS, ROLES, TokenRole, describe_role, update_role
 
 
 async def write_role(engine: TokenEngine, request: Request) -> Response | None:
@@ -15,10 +15,10 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     name, warnings = request.fields["role_name"], list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")
-    maximum = engine.support.limits("auth/token/").max
+    maximum = engine.support.get_ttl_limits("auth/token/").max
 
     def changed(before: TokenRole | None, request: Request) -> TokenRole:
-        role, found = updated(before or TokenRole(name=name), request, maximum)
+        role, found = update_role(before or TokenRole(name=name), request, maximum)
         warnings.extend(found)
         return role
 
@@ -29,7 +29,7 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
 ROLE_PATHS: Final = ROLES.paths(
     "roles/{role_name}",
     fields=FIELDS,
-    describe=shown,
+    describe=describe_role,
     write=write_role,
     answer={"name": Text("Name of the role.")},
     has_create=True,

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
-from strongroom_node.tokens.policies import deduplicated, sanitized
+from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
 _SUFFIX: Final = re.compile(r"\w[\w.-]+\w")
 _SUFFIX_SHOWN: Final = r"\w[\w-.]+\w"
@@ -43,7 +43,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     bound_cidrs: tuple[str, ...] = ()
 
     @property
-    def rules_policies(self) -> bool:
+    def restricts_policies(self) -> bool:
         """Return whether the role allows or disallows policies, which replaces the check against the parent's."""
         return bool(
             self.allowed_policies
@@ -53,7 +53,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
 
     @property
-    def limits(self) -> tuple[str, ...]:
+    def service_only_limits(self) -> tuple[str, ...]:
         """Return the names of the role's limits that can be enforced only for service tokens."""
         limits = {
             "token_explicit_max_ttl": self.token_explicit_max_ttl,
@@ -87,7 +87,7 @@ FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def updated(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
+def update_role(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
     """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
     changes, warnings = _parse_changes(request)
     changed = replace(role, **changes)
@@ -107,7 +107,7 @@ def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
         if request.has(name):
             changes[name] = request.get(name)
     if request.has("allowed_policies"):
-        changes["allowed_policies"] = sanitized(request.get("allowed_policies"), add_default=False)
+        changes["allowed_policies"] = sanitize_policies(request.get("allowed_policies"), add_default=False)
     for name in (
         "allowed_policies_glob",
         "disallowed_policies",
@@ -115,7 +115,7 @@ def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
         "allowed_entity_aliases",
     ):
         if request.has(name):
-            changes[name] = deduplicated(request.get(name))
+            changes[name] = deduplicate_names(request.get(name))
     warnings = []
     for name in ("period", "explicit_max_ttl", "bound_cidrs"):
         changes.update(_read_renamed_field(request, name))
@@ -130,7 +130,7 @@ def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
     return changes, warnings
 
 
-def shown(role: TokenRole) -> dict[str, Any]:
+def describe_role(role: TokenRole) -> dict[str, Any]:
     """Return the role in API format."""
     data: dict[str, Any] = {
         "name": role.name,

@@ -18,16 +18,16 @@ from strongroom_node.tokens import batch, ids
 from strongroom_node.tokens.record import (
     LAST_USE,
     AccessorEntry,
+    build_due_name,
     decode_accessor,
     decode_entry,
-    due_name,
     encode_accessor,
     encode_entry,
     exists,
     is_alive,
 )
 from strongroom_node.tokens.revocation import TokenTree
-from strongroom_node.tokens.ttl import Grant
+from strongroom_node.tokens.ttl import GrantedTTL
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -65,18 +65,18 @@ class TokenStore:
             raise Unavailable("the token store is not ready")
         return hmac.digest(key, purpose, "sha512")
 
-    async def prepare(self) -> None:
+    async def ensure_keys(self) -> None:
         """Generate the salt and the batch key if they do not exist. Call this on the active node after each unseal."""
         with self._view.transaction() as tx:
             if tx.get("salt") is None:
-                tx.put("salt", ids.new_salt())
+                tx.put("salt", ids.generate_salt())
             if tx.get("batch-key") is None:
-                tx.put("batch-key", batch.new_key())
+                tx.put("batch-key", batch.generate_key())
         await tx.commit()
 
-    def renewed(self) -> dict[str, bytes]:
+    def build_rotation_records(self) -> dict[str, bytes]:
         """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
-        return {self._view.prefix + "batch-key": batch.new_key()}
+        return {self._view.prefix + "batch-key": batch.generate_key()}
 
     # --- looking up
 
@@ -86,11 +86,11 @@ class TokenStore:
             return self._lookup_batch(token)
         if len(token) > ids.TOKEN_CHARACTERS_MAX:
             return None
-        entry = self._entries.get_checked(ids.salted_id(self._salt, token), decode_entry) if self._salt else None
+        entry = self._entries.get_checked(ids.hash_token(self._salt, token), decode_entry) if self._salt else None
         if entry is None:
             if not self._reload_salt():
                 return None
-            entry = self._entries.get_checked(ids.salted_id(self._salt, token), decode_entry)
+            entry = self._entries.get_checked(ids.hash_token(self._salt, token), decode_entry)
         return entry if entry is not None and is_alive(entry, self.now()) else None
 
     def lookup_key(self, key: str) -> TokenEntry | None:
@@ -103,25 +103,25 @@ class TokenStore:
         if not accessor or len(accessor) > ids.TOKEN_CHARACTERS_MAX or not (self._salt or self._reload_salt()):
             return None
         for _ in range(2):
-            found = self._view.get_checked("accessor/" + ids.salted_accessor(self._salt, accessor), decode_accessor)
+            found = self._view.get_checked("accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor)
             if found is not None:
                 return self.lookup_key(found.key)
             if not self._reload_salt():
                 break
         return None
 
-    def stored(self, key: str) -> TokenEntry | None:
+    def get_stored(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID regardless of its state, for expiration and lease handling."""
         return self._entries.get_checked(key, decode_entry)
 
-    def accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
+    def list_accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
         """Return a page of accessors and the cursor of the next page, which is empty after the last page.
 
         Token entries are not read, because that would take most of the time and evict entries in use from the cache.
         Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
-        ended = {due.token for due in self._index.page(ENDED_MAX, now) if due.at <= now}
+        ended = {due.token for due in self._index.list_due(ENDED_MAX, now) if due.at <= now}
         names = self._view.list_page("accessor", after=after, limit=limit)
         found = []
         for name in names:
@@ -133,15 +133,15 @@ class TokenStore:
                 found.append(entry.accessor)
         return found, names[-1] if len(names) == limit else ""
 
-    def accessor_name(self, accessor: str) -> str:
+    def get_accessor_cursor(self, accessor: str) -> str:
         """Return the list cursor that corresponds to an accessor, or "" for an empty accessor."""
-        return ids.salted_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
+        return ids.hash_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:
         key = self._view.get_checked("batch-key", bytes)
         if key is None or not (self._salt or self._reload_salt()) or len(token) > ids.TOKEN_CHARACTERS_MAX:
             return None
-        entry = batch.unseal(key, token, ids.salted_id(self._salt, token))
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
         if entry is None or not is_alive(entry, self.now()):
             return None
         if entry.parent and self.lookup_key(entry.parent) is None:
@@ -180,8 +180,8 @@ class TokenStore:
         if not self._salt:
             raise Unavailable("the token store is not ready")
         is_given = bool(token)
-        token = token or ids.new_service_token()
-        key, accessor = ids.salted_id(self._salt, token), ids.new_accessor()
+        token = token or ids.generate_service_token()
+        key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor()
         if is_given and own.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
         ends = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
@@ -198,10 +198,10 @@ class TokenStore:
             self._require_parent(own, entry.parent)
             own.put(f"parent/{entry.parent}/{key}", b"")
         own.put("id/" + key, encode_entry(entry))
-        own.put("accessor/" + ids.salted_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
+        own.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
         if leased:
             self._index.put_token(own, entry)
-        self._index.set_due(own, due_name(entry), 0.0, entry.due, key)
+        self._index.set_due(own, build_due_name(entry), 0.0, entry.due, key)
         return token, entry
 
     async def create_root(
@@ -220,8 +220,8 @@ class TokenStore:
             raise Unavailable("the token store is not ready")
         if draft.parent and self.lookup_key(draft.parent) is None:
             raise BadRequest("parent token lookup failed: no parent found")
-        token = batch.seal(key, draft)
-        made = batch.unseal(key, token, ids.salted_id(self._salt, token))
+        token = batch.encrypt_token(key, draft)
+        made = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
         if made is None:
             raise Unavailable("the batch key changed meanwhile")
         return token, made
@@ -233,7 +233,7 @@ class TokenStore:
 
     # --- using
 
-    async def use(self, entry: TokenEntry) -> TokenEntry:
+    async def consume_use(self, entry: TokenEntry) -> TokenEntry:
         """Consume one use of a token. Return the entry with the remaining uses, or with LAST_USE for the last one.
 
         Raises PermissionDenied if no use is left. Of several concurrent requests for the last use, exactly one
@@ -257,10 +257,10 @@ class TokenStore:
         due = self.now() + LAST_USE_SECONDS_MAX
         if entry.due and entry.due < due:
             return entry
-        self._index.set_due(tx, due_name(entry), entry.due, due, entry.key)
+        self._index.set_due(tx, build_due_name(entry), entry.due, due, entry.key)
         return replace(entry, due=due)
 
-    async def used_up(self, entry: TokenEntry) -> None:
+    async def revoke_after_last_use(self, entry: TokenEntry) -> None:
         """Revoke a token after the request that was its last use."""
         await self.revoke(entry.key)
 
@@ -281,7 +281,9 @@ class TokenStore:
 
     # --- renewing
 
-    async def renew(self, entry: TokenEntry, decide: Callable[[TokenEntry], Grant]) -> tuple[TokenEntry, Grant]:
+    async def renew(
+        self, entry: TokenEntry, decide: Callable[[TokenEntry], GrantedTTL]
+    ) -> tuple[TokenEntry, GrantedTTL]:
         """Set a token's new expiry. `decide` receives the current entry and may raise to deny the renewal.
 
         Raises BadRequest if the token has expired or `require_renewable` rejects it.
@@ -299,7 +301,7 @@ class TokenStore:
             renewed = replace(
                 stored, ttl=granted.ttl, expire_time=granted.expire_time, last_renewal=self.now(), due=due
             )
-            self._index.set_due(tx, due_name(stored), stored.due, due, stored.key)
+            self._index.set_due(tx, build_due_name(stored), stored.due, due, stored.key)
             tx.put("id/" + stored.key, encode_entry(renewed))
         await tx.commit()
         return renewed, granted
@@ -310,7 +312,7 @@ class TokenStore:
         """Revoke tokens with all their descendants, leases and cubbyholes. Ignore unknown tokens."""
         await self._tree.revoke(keys)
 
-    async def discard(self, token: str) -> None:
+    async def revoke_by_value(self, token: str) -> None:
         """Revoke a token by its plaintext value, if it is usable."""
         entry = self.lookup(token)
         if entry is not None:

@@ -8,14 +8,14 @@ from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
 
 
-class Limits(msgspec.Struct, frozen=True):
+class TTLLimits(msgspec.Struct, frozen=True):
     """A mount's default and maximum TTL, in seconds."""
 
     default: float
     max: float
 
 
-class Wish(msgspec.Struct, frozen=True):
+class RequestedTTL(msgspec.Struct, frozen=True):
     """The requested durations, in seconds; 0 means unset.
 
     The caller's `increment` takes precedence over the issuer's `ttl`. `max_ttl` and `explicit_max_ttl` can only lower
@@ -29,7 +29,7 @@ class Wish(msgspec.Struct, frozen=True):
     explicit_max_ttl: float = 0.0
 
 
-class Grant(msgspec.Struct, frozen=True):
+class GrantedTTL(msgspec.Struct, frozen=True):
     """The granted TTL in seconds, the expiry in Unix seconds, and warnings for the caller."""
 
     ttl: float
@@ -37,7 +37,7 @@ class Grant(msgspec.Struct, frozen=True):
     warnings: list[str] = []
 
 
-def grant(wish: Wish, limits: Limits, start: float, now: float) -> Grant:
+def compute_ttl(wish: RequestedTTL, limits: TTLLimits, start: float, now: float) -> GrantedTTL:
     """Compute the TTL at `now` of a token or lease issued at `start` (both Unix seconds).
 
     Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
@@ -60,7 +60,7 @@ def grant(wish: Wish, limits: Limits, start: float, now: float) -> Grant:
         ttl = wish.increment if wish.increment > 0 else wish.ttl if wish.ttl > 0 else limits.default
         allowed = longest
     if allowed <= 0:
-        return Grant(ttl, now + ttl, warnings)
+        return GrantedTTL(ttl, now + ttl, warnings)
     left = math.floor(start) + allowed - math.floor(now)
     if left <= 0 or start + allowed <= now:
         raise BadRequest("past the max TTL, cannot renew")
@@ -69,15 +69,15 @@ def grant(wish: Wish, limits: Limits, start: float, now: float) -> Grant:
             f'TTL of "{short(ttl)}" exceeded the effective max_ttl of "{short(left)}"; TTL value is capped accordingly'
         )
         ttl = left
-    return Grant(ttl, min(now + ttl, start + allowed), warnings)
+    return GrantedTTL(ttl, min(now + ttl, start + allowed), warnings)
 
 
-def lesser(*lengths: float) -> float:
+def min_positive(*lengths: float) -> float:
     """Return the smallest positive value, or 0 if there is none."""
     return min((length for length in lengths if length > 0), default=0.0)
 
 
-def remaining(expire_time: float, now: float) -> int:
+def compute_remaining(expire_time: float, now: float) -> int:
     """Return the remaining TTL in whole seconds, as responses report it. Return 0 if non-expiring or expired."""
     return max(0, int(expire_time - round(now))) if expire_time else 0
 

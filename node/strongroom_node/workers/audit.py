@@ -17,7 +17,7 @@ AuditBatch = Sequence[tuple[str, bytes]]
 
 
 class AuditForwarder:
-    """A worker's `RecordKeeper`. Records that arrive while a message is in flight are batched into the next one.
+    """A worker's `RecordWriter`. Records that arrive while a message is in flight are batched into the next one.
 
     `send` sends a message and returns once it is stored, or raises RecordLost or ClusterError.
     """
@@ -29,7 +29,7 @@ class AuditForwarder:
         self._sending: asyncio.Task[None] | None = None
 
     def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- never, in a worker
-        """Queue records for the core process; see `RecordKeeper`."""
+        """Queue records for the core process; see `RecordWriter`."""
         self._waiting.extend(records)
         if self._ticket is None:
             self._ticket = WriteFuture()

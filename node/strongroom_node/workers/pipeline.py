@@ -15,11 +15,11 @@ from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordLost
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.dispatcher import Traffic
-from strongroom_node.core.logins import Logins
-from strongroom_node.core.parts import Parts, make_parts
+from strongroom_node.core.dispatcher import RequestDispatcher
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.parts import Components, build_components
 from strongroom_node.core.pipeline import Pipeline
-from strongroom_node.core.settings import Settings
+from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
 from strongroom_node.ha.index_header import RequiredIndex
 from strongroom_node.ha.log import GatewayLog
@@ -33,7 +33,7 @@ from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.upload import UPLOAD_PATHS as SNAPSHOTS
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.quotas.bucket import Buckets
+from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.path import Where
@@ -56,8 +56,8 @@ AUDIT_TIMEOUT_SECONDS: Final = 30.0
 class WorkerGateway(Gateway):
     """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
-    def __init__(self, log: GatewayLog, run: RequestRunner, parts: Parts, forward: ForwardFunction) -> None:
-        super().__init__(log, run, parts.router.where, forward, str, parts.settings.cluster_id)
+    def __init__(self, log: GatewayLog, run: RequestRunner, parts: Components, forward: ForwardFunction) -> None:
+        super().__init__(log, run, parts.router.select_node, forward, str, parts.settings.cluster_id)
         self._router = parts.router
 
     def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
@@ -98,14 +98,14 @@ class WorkerMetrics(Metrics):
 class WorkerPipeline(NamedTuple):
     """A worker's parts and the other objects that its listeners need. `look` picks up newly applied entries."""
 
-    parts: Parts
-    traffic: Traffic
+    parts: Components
+    traffic: RequestDispatcher
     gateway: Gateway
     look: Callable[[], None]
 
 
 def build_pipeline(
-    mirror: MirrorStore, config: CoreConfig, sender: LocalProcessSender, tally: WorkerMetrics, buckets: Buckets
+    mirror: MirrorStore, config: CoreConfig, sender: LocalProcessSender, tally: WorkerMetrics, buckets: RateLimitBuckets
 ) -> WorkerPipeline:
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
@@ -120,14 +120,16 @@ def build_pipeline(
             raise RedirectToActive(answer.header[REDIRECT])
         return answer
 
-    settings = Settings(mirror.barrier)
+    settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
-    parts = make_parts(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
-    parts.plugins.provide(_route_to_core(declare_system_type(parts, None)))
-    pipeline = Pipeline(parts, Logins(parts), _raise_not_active)
+    parts = build_components(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
+    parts.plugins.register(_route_to_core(declare_system_type(parts, None)))
+    pipeline = Pipeline(parts, LoginProcessor(parts), _raise_not_active)
     gateway = WorkerGateway(mirror.log, pipeline.handle, parts, forward)
-    mirror.log.on_replaced.append(parts.router.forget)
-    return WorkerPipeline(parts, Traffic(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look)
+    mirror.log.on_replaced.append(parts.router.close_engines)
+    return WorkerPipeline(
+        parts, RequestDispatcher(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look
+    )
 
 
 async def _raise_not_active() -> None:

@@ -14,7 +14,7 @@ from msgspec import msgpack
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.mirror import MirrorStore
-from strongroom_node.core.background import Background
+from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.acceptor import Peer
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
@@ -72,7 +72,7 @@ class WorkerService:
         self._mirror: MirrorStore | None = None
         self._inner: WorkerPipeline | None = None
         self._listeners: list[Listener] = []
-        self._background = Background()
+        self._background = LoopSupervisor()
         self._leaves: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
 
     async def run(self) -> None:
@@ -167,7 +167,7 @@ class WorkerService:
             await self._send_report()
 
     async def _send_report(self) -> None:
-        in_flight = {} if self._inner is None else self._inner.traffic.in_flight()
+        in_flight = {} if self._inner is None else self._inner.traffic.list_in_flight()
         try:
             await self._sender.forward(
                 "", "", REPORT, msgpack.encode(self._tally.report(in_flight)), REQUEST_TIMEOUT_SECONDS

@@ -4,7 +4,7 @@ import mmap
 import os
 from typing import Final, Self
 
-from strongroom_node.quotas.bucket import TABLE_BYTES, Buckets
+from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimitBuckets
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
@@ -42,6 +42,6 @@ class NodeSharedMemory:
         self._numbers[_STANDING_AT] = era
 
     @property
-    def buckets(self) -> Buckets:
+    def buckets(self) -> RateLimitBuckets:
         """Return the node-wide rate limit buckets."""
-        return Buckets(self._memory[_TABLE], bytes(self._memory[_KEY]))
+        return RateLimitBuckets(self._memory[_TABLE], bytes(self._memory[_KEY]))

@@ -67,7 +67,7 @@ async def test_each_answer_is_recorded_as_it_is(audited):
         for asked in ({}, {}, {"version": 1}, {}):
             if path != "secret/metadata/x" or operation != "delete":
                 answer = await node.ask("read", "secret/data/x", **asked)
-                assert keeper.entries[-1]["response"]["data"] == maker.hasher.tree(answer.data, frozenset())
+                assert keeper.entries[-1]["response"]["data"] == maker.hasher.hash_tree(answer.data, frozenset())
     await node.ask("update", "sys/mounts/secret/tune", audit_non_hmac_response_keys=["a"])
     await node.ask("read", "secret/data/x")
     assert keeper.entries[-1]["response"]["data"]["data"] == {"a": "5"}

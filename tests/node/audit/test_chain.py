@@ -5,17 +5,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.audit import chain
-from strongroom_node.audit.chain import Link
+from strongroom_node.audit.chain import ChainLink
 
 ID = "ab" * 8
 PREFIX = b"p: "
 
 
-def make(count, last=Link(), salt=""):
+def make(count, last=ChainLink(), salt=""):
     """So many lines of a log, and their links by number."""
     lines, links = [], {}
     for number in range(count):
-        [line], last = chain.extend(ID, last, [b'{"time":"%d","type":"%b"}' % (number, salt.encode())])
+        [line], last = chain.extend_chain(ID, last, [b'{"time":"%d","type":"%b"}' % (number, salt.encode())])
         lines.append(PREFIX + line + b"\n")
         links[last.number] = last.hash
     return lines, links
@@ -26,7 +26,7 @@ KNOWN = {4: LINKS[4], 12: LINKS[12]}
 
 
 def faults(lines, known=KNOWN, **options):
-    return chain.verify(lines, lambda name: known if name == ID else {}, PREFIX, **options).faults
+    return chain.verify_lines(lines, lambda name: known if name == ID else {}, PREFIX, **options).faults
 
 
 def split(data):
@@ -34,11 +34,11 @@ def split(data):
 
 
 def test_a_whole_log_has_no_fault():
-    report = chain.verify(LOG, lambda _: KNOWN, PREFIX)
+    report = chain.verify_lines(LOG, lambda _: KNOWN, PREFIX)
     assert not report.faults
     assert report.records == 12
     assert report.runs[ID].first == 1
-    assert report.runs[ID].last == Link(12, LINKS[12])
+    assert report.runs[ID].last == ChainLink(12, LINKS[12])
     assert report.runs[ID].proved == 12
 
 
@@ -78,7 +78,7 @@ def test_every_swap_and_every_replay_shows(one, other):
 
 @given(st.integers(0, 11))
 def test_who_makes_the_rest_anew_is_found_by_what_the_cluster_knows(at):
-    last = Link(at, LINKS[at]) if at else Link()
+    last = ChainLink(at, LINKS[at]) if at else ChainLink()
     forged, _ = make(12 - at, last, "forged")
     assert any("than the cluster knows" in fault.what for fault in faults([*LOG[:at], *forged]))
 

@@ -7,12 +7,12 @@ import json
 import pytest
 
 from strongroom_node.audit import delivery
-from strongroom_node.audit.delivery import Feeder
+from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.audit.spool import Spool
-from strongroom_node.audit.table import Device
+from strongroom_node.audit.table import AuditDevice
 
-DEVICE = Device(uuid="a" * 36, path="file/", type="file")
+DEVICE = AuditDevice(uuid="a" * 36, path="file/", type="file")
 
 
 class FakeSink:
@@ -36,7 +36,7 @@ class FakeSink:
 
 @pytest.fixture
 def spool(tmp_path, monkeypatch):
-    monkeypatch.setattr(delivery, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
     monkeypatch.setattr(delivery, "RETRY_SECONDS", 0)
     made = Spool(tmp_path / "audit", segment_bytes=1000)
     made.open()
@@ -50,13 +50,13 @@ def fill(spool, *numbers):
 
 async def fed(spool, sink, more=(), make=None):
     """Feed a device until it has everything."""
-    one = Feeder(DEVICE, make or (lambda: sink), spool, lambda: spool.release(one.position))
+    one = DeviceDelivery(DEVICE, make or (lambda: sink), spool, lambda: spool.delete_before(one.position))
     task = asyncio.create_task(one.run())
-    await one.until_fed()
+    await one.wait_until_delivered()
     for number in more:
         fill(spool, number)
         one.wake()
-        await one.until_fed()
+        await one.wait_until_delivered()
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
     one.close(is_gone=False)
@@ -99,7 +99,7 @@ async def test_a_device_that_cannot_be_made_here_lags(spool):
 async def test_lag(spool, monkeypatch):
     now = [0.0]
     monkeypatch.setattr(delivery, "monotonic", lambda: now[0])
-    one = Feeder(DEVICE, FakeSink, spool, lambda: None)
+    one = DeviceDelivery(DEVICE, FakeSink, spool, lambda: None)
     assert not one.lag_seconds
     one.wake()
     now[0] = 11.0
@@ -107,7 +107,7 @@ async def test_lag(spool, monkeypatch):
     assert one.is_lagging
     task = asyncio.create_task(one.run())
     fill(spool, 0)
-    await one.until_fed()
+    await one.wait_until_delivered()
     assert not one.is_lagging
     task.cancel()
     one.close(is_gone=True)
@@ -129,11 +129,11 @@ async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
 
     sink = BusySink()
     fill(spool, 0)
-    one = Feeder(DEVICE, lambda: sink, spool, lambda: lags.append(one.lag_seconds))
+    one = DeviceDelivery(DEVICE, lambda: sink, spool, lambda: lags.append(one.lag_seconds))
     task = asyncio.create_task(one.run())
     while len(sink.taken) < 50:
         await asyncio.sleep(0)
-    await one.until_fed()
+    await one.wait_until_delivered()
     task.cancel()
     one.close(is_gone=False)
     one._executor.shutdown(wait=True)
@@ -144,7 +144,7 @@ def test_pauses_are_short_while_there_is_little_to_do_and_long_under_load():
     def settled(records_a_second):
         pause = 0.2
         for _ in range(20):
-            pause = delivery.pause_seconds(round(records_a_second * pause))
+            pause = delivery.compute_delay(round(records_a_second * pause))
         return pause
 
     assert settled(0) == settled(100) == 0.005

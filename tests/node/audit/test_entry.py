@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.audit import entry
-from strongroom_node.audit.entry import EntryMaker, Style
+from strongroom_node.audit.entry import EntryBuilder, EntryFormat
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.sdk.request import Operation, Request
@@ -32,9 +32,12 @@ def asked(operation=Operation.READ, data=None, **more):
 
 def entries(request, response=None, error="", headers=None, **style):
     """Both entries of a request, decoded."""
-    maker = EntryMaker(Hasher(b"salt"), Style(**style))
-    shared = maker.shared_part(request, headers or {})
-    made = maker.request(shared, TIME, error), maker.response(shared, request, response, TIME, error)
+    maker = EntryBuilder(Hasher(b"salt"), EntryFormat(**style))
+    shared = maker.build_shared_part(request, headers or {})
+    made = (
+        maker.build_request_entry(shared, TIME, error),
+        maker.build_response_entry(shared, request, response, TIME, error),
+    )
     return [json.loads(entry) for entry in made]
 
 
@@ -44,7 +47,7 @@ def test_the_nonce_of_an_instance_is_hidden():
     request.auth = msgspec.structs.replace(ANN, meta={"nonce": "n0nce", "role": "web"})
     for made in entries(request, Response(auth=Auth(metadata={"nonce": "n0nce"}))):
         assert "n0nce" not in str(made)
-        assert made["auth"]["metadata"] == {"nonce": Hasher(b"salt").text("n0nce"), "role": "web"}
+        assert made["auth"]["metadata"] == {"nonce": Hasher(b"salt").hash_text("n0nce"), "role": "web"}
 
 
 def test_the_shape_is_vaults():
@@ -121,22 +124,32 @@ def test_a_login_tells_who_it_was():
 
 
 def test_a_caller_that_changed_is_not_remembered():
-    maker = EntryMaker(Hasher(b"salt"), Style())
+    maker = EntryBuilder(Hasher(b"salt"), EntryFormat())
     request = asked()
-    assert json.loads(maker.request(maker.shared_part(request, {}), TIME, ""))["auth"]["display_name"] == "ann"
+    assert (
+        json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"]["display_name"]
+        == "ann"
+    )
     request.auth = msgspec.structs.replace(ANN, display_name="bob")
-    assert json.loads(maker.request(maker.shared_part(request, {}), TIME, ""))["auth"]["display_name"] == "bob"
+    assert (
+        json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"]["display_name"]
+        == "bob"
+    )
     request.identity_policies = ("more",)
-    assert json.loads(maker.request(maker.shared_part(request, {}), TIME, ""))["auth"]["policies"] == ["more", "team"]
+    assert json.loads(maker.build_request_entry(maker.build_shared_part(request, {}), TIME, ""))["auth"][
+        "policies"
+    ] == ["more", "team"]
 
 
 def test_data_are_hashed_anew_when_their_record_or_the_mount_is_another():
-    maker = EntryMaker(Hasher(b"salt"), Style())
-    request, record, hashed = asked(), object(), maker.hasher.text
+    maker = EntryBuilder(Hasher(b"salt"), EntryFormat())
+    request, record, hashed = asked(), object(), maker.hasher.hash_text
 
     def told(value, source):
         response = Response(data={"public": value}, source=source)
-        return json.loads(maker.response(maker.shared_part(request, {}), request, response, TIME, ""))["response"]
+        return json.loads(
+            maker.build_response_entry(maker.build_shared_part(request, {}), request, response, TIME, "")
+        )["response"]
 
     request.mount = MOUNT_PLAIN
     assert told("a", record)["data"] == {"public": hashed("a")}
@@ -148,15 +161,21 @@ def test_data_are_hashed_anew_when_their_record_or_the_mount_is_another():
 
 
 def test_plaintext_and_long_data_are_not_kept():
-    maker, hashing = EntryMaker(Hasher(b"salt"), Style(log_raw=True)), EntryMaker(Hasher(b"salt"), Style())
-    for one, data in ((maker, {"a": "b"}), (hashing, {str(number): "b" for number in range(entry.TOLD_BYTES_MAX)})):
-        one.response(one.shared_part(asked(), {}), asked(), Response(data=data, source=data), TIME, "")
+    maker, hashing = (
+        EntryBuilder(Hasher(b"salt"), EntryFormat(log_raw=True)),
+        EntryBuilder(Hasher(b"salt"), EntryFormat()),
+    )
+    for one, data in (
+        (maker, {"a": "b"}),
+        (hashing, {str(number): "b" for number in range(entry.CACHED_DATA_BYTES_MAX)}),
+    ):
+        one.response(one.build_shared_part(asked(), {}), asked(), Response(data=data, source=data), TIME, "")
         assert not one._told
-    for number in range(entry.TOLD_MAX + 5):
+    for number in range(entry.DATA_CACHE_SIZE + 5):
         request = asked()
         request.path = f"secret/{number}"
-        hashing.response(hashing.shared_part(request, {}), request, Response(data={}, source=number), TIME, "")
-    assert len(hashing._told) == entry.TOLD_MAX
+        hashing.response(hashing.build_shared_part(request, {}), request, Response(data={}, source=number), TIME, "")
+    assert len(hashing._told) == entry.DATA_CACHE_SIZE
 
 
 SECRETS = st.text("sS3", min_size=12, max_size=12).map(lambda text: f"hide-{text}")
@@ -198,14 +217,16 @@ def test_data_of_very_many_texts_is_hashed_whole():
     """Hashing each of a quarter of a million texts, which fit into a request, would stop the node for half a second."""
     hasher = Hasher(b"s" * 32)
     usual, many = {"a": ["x"] * 9_000}, {"a": ["x"] * 20_000}
-    assert hasher.data(usual, frozenset()) == {"a": [hasher.text("x")] * 9_000}
+    assert hasher.hash_data(usual, frozenset()) == {"a": [hasher.hash_text("x")] * 9_000}
     for value in (many, {"a": {"b": msgspec.Raw(msgspec.json.encode(many))}}):
-        assert hasher.data(value, frozenset({"a"})) == {"hmac_of_all": hasher.text(msgspec.json.encode(value).decode())}
+        assert hasher.hash_data(value, frozenset({"a"})) == {
+            "hmac_of_all": hasher.hash_text(msgspec.json.encode(value).decode())
+        }
 
 
 def test_an_object_is_hashed_whole_by_the_number_of_its_values_and_not_by_its_length():
     hasher = Hasher(b"s" * 32)
     long = {"a": msgspec.Raw(b'"%b"' % (b"x" * 20_000)), "b": 1}
-    assert hasher.data(long, frozenset()) == {"a": hasher.text("x" * 20_000), "b": 1}
+    assert hasher.hash_data(long, frozenset()) == {"a": hasher.hash_text("x" * 20_000), "b": 1}
     inside = {"a": msgspec.Raw(msgspec.json.encode([1] * 6_000)), "b": [1] * 6_000}
-    assert set(hasher.data(inside, frozenset())) == {"hmac_of_all"}
+    assert set(hasher.hash_data(inside, frozenset())) == {"hmac_of_all"}

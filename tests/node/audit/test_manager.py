@@ -11,17 +11,17 @@ from support.node import running_node
 from support.server import free_port
 
 from strongroom_node.audit import delivery, manager
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.manager import Rules
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.sdk import errors
 
 
 @pytest.fixture
 async def node(tmp_path, monkeypatch):
-    monkeypatch.setattr(delivery, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
     monkeypatch.setattr(delivery, "RETRY_SECONDS_MAX", 0.01)
     async with running_node() as made:
-        made.core.auditing.reload(Rules(Folders((tmp_path,))))
+        made.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         yield made
 
 
@@ -31,10 +31,10 @@ async def enable(node, kind="file", name="log", **options):
 
 async def delivered(node):
     """Wait until every device has everything."""
-    while len(node.core.auditing.feeders) < len(node.core.auditing.table.all()):
+    while len(node.core.auditing.deliveries) < len(node.core.auditing.table.all()):
         await asyncio.sleep(0)
-    for each in node.core.auditing.feeders:
-        await each.until_fed()
+    for each in node.core.auditing.deliveries:
+        await each.wait_until_delivered()
 
 
 def paths(data):
@@ -58,7 +58,7 @@ async def test_a_dead_receiver_stops_nobody_and_gets_all_when_it_is_back(node):
     await enable(node, "socket", address=address, skip_test="true")
     for number in range(5):
         await node.ask("update", f"secret/data/{number}", data={"a": "b"})
-    assert len(node.core.auditing.feeders) == 1
+    assert len(node.core.auditing.deliveries) == 1
     received = bytearray()
 
     async def receive(reader, writer):
@@ -118,20 +118,20 @@ async def test_the_rules_of_the_configuration(node, tmp_path):
     options = {"file_path": f"{tmp_path}/a.log"}
     with pytest.raises(errors.BadRequest, match="allow_audit_log_prefixing"):
         await enable(node, prefix="@cee: ", **options)
-    node.core.auditing.reload(Rules(Folders((tmp_path,)), allows_prefix=True))
+    node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_prefix=True))
     await enable(node, prefix="@cee: ", **options)
     await delivered(node)
     assert Path(options["file_path"]).read_text().startswith('@cee: {"time":')
-    node.core.auditing.reload(Rules(Folders((tmp_path,)), allows_devices=False))
+    node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_devices=False))
     with pytest.raises(errors.BadRequest, match="does not allow"):
         await enable(node, name="other", **options)
 
 
 async def test_the_cluster_is_told_how_far_the_records_go(node, monkeypatch):
-    monkeypatch.setattr(manager, "LOOK_SECONDS", 0.001)
-    monkeypatch.setattr(manager, "ANCHOR_SECONDS", 0)
+    monkeypatch.setattr(manager, "MAINTENANCE_INTERVAL_SECONDS", 0.001)
+    monkeypatch.setattr(manager, "ANCHOR_INTERVAL_SECONDS", 0)
     await enable(node, file_path="discard")
-    while not (chains := node.core.auditing.anchors.chains()):
+    while not (chains := node.core.auditing.anchors.list_chains()):
         await asyncio.sleep(0)
     [(chain, anchor)] = chains.items()
     assert (anchor.device, anchor.number) == ("log/", 2)
@@ -151,7 +151,7 @@ async def test_a_slow_receiver_gets_nothing_twice(node, tmp_path):
             await node.ask("read", "sys/mounts")
         refusals = {""}
         while "receiver takes nothing" not in max(refusals, key=len):
-            refusals |= {each.refusal for each in node.core.auditing.feeders}
+            refusals |= {each.refusal for each in node.core.auditing.deliveries}
             await asyncio.sleep(0)
         received, _ = listener.accept()
         with received:

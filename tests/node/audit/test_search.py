@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from strongroom_node.audit import search
-from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.search import SearchQuery, search_device
-from strongroom_node.audit.table import Device
+from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.timestamps import format_micros, micros
 
 START = 1_700_000_000
@@ -31,11 +31,11 @@ def log(tmp_path):
 
 
 def search_pages(log, *paths, start_time=0.0, end_time=0.0, limit=100, position=None):
-    device = Device(uuid="u", path="file/", type="file", options={"file_path": str(log), "prefix": "@"})
+    device = AuditDevice(uuid="u", path="file/", type="file", options={"file_path": str(log), "prefix": "@"})
     pages = []
     while not pages or position:
         query = SearchQuery("file/", paths, start_time, end_time, limit, position)
-        pages.append(search_device(device, Folders((log.parent,)), query))
+        pages.append(search_device(device, AllowedDirectories((log.parent,)), query))
         position = pages[-1].position
     return pages
 

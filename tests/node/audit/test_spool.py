@@ -8,7 +8,7 @@ import os
 import pytest
 
 from strongroom_node.audit import chain, spool
-from strongroom_node.audit.spool import Position, Spool
+from strongroom_node.audit.spool import Spool, SpoolPosition
 
 A, B = "a" * 36, "b" * 36
 
@@ -28,14 +28,14 @@ def body(number):
     return json.dumps({"time": "now", "number": number}).encode()
 
 
-def numbers(some, device=A, position=Position()):
+def numbers(some, device=A, position=SpoolPosition()):
     """What a device is to get from a position on; its chain is whole."""
     found, last = [], None
     while position < some.end:
         lines, position = some.read(device, position)
         for line in lines:
-            record = chain.place(line)
-            assert chain.is_whole(line, record)
+            record = chain.parse_chain_fields(line)
+            assert chain.is_hash_valid(line, record)
             assert last is None or record.previous == last
             last = record.link.hash
             found.append(json.loads(line)["number"])
@@ -70,7 +70,7 @@ def test_each_write_is_synced(folder):
     some.close()
     again = opened(folder)
     assert fcntl.fcntl(again._file, fcntl.F_GETFL) & os.O_DSYNC
-    again._begin()
+    again._start_segment()
     assert fcntl.fcntl(again._file, fcntl.F_GETFL) & os.O_DSYNC
 
 
@@ -106,8 +106,8 @@ def test_damage_costs_what_is_damaged_and_shows(folder):
     path.write_bytes(path.read_bytes().replace(b'"number": 1,', b'"number": 7,').replace(b"{", b"[", 1))
     again = opened(folder)
     again.append([(A, body(3))])
-    lines, _ = again.read(A, Position())
-    report = chain.verify([line + b"\n" for line in lines], lambda _: {4: again.heads[A].link.hash})
+    lines, _ = again.read(A, SpoolPosition())
+    report = chain.verify_lines([line + b"\n" for line in lines], lambda _: {4: again.heads[A].link.hash})
     assert [fault.what for fault in report.faults] == ["record 2 was changed"]
 
 
@@ -140,13 +140,13 @@ def test_what_everybody_has_goes_by_segments(folder):
     some = opened(folder, segment_bytes=1000)
     for number in range(30):
         some.append([(A, body(number))])
-    position = Position()
+    position = SpoolPosition()
     while position.segment < 3:
         _, position = some.read(A, position)
-    some.release(position)
+    some.delete_before(position)
     assert min(int(path.stem) for path in folder.glob("*.log")) == 3
     assert numbers(some, position=position)[-1] == 29
-    some.release(Position(99))
+    some.delete_before(SpoolPosition(99))
     assert len(list(folder.glob("*.log"))) == 1
     assert some.size == sum(path.stat().st_size for path in folder.glob("*.log"))
 
@@ -156,17 +156,17 @@ def test_devices_that_take_nothing_fill_it(folder, monkeypatch):
     for number in range(12):
         some.append([(A, body(number))])
     assert some.is_full
-    some.release(some.end)
+    some.delete_before(some.end)
     assert not some.is_full
     monkeypatch.setattr(spool, "_PILED_BYTES", 10)
     monkeypatch.setattr(spool, "free_bytes", lambda _: spool.FREE_BYTES_MIN - 1)
-    some.look()
+    some.check_capacity()
     assert some.is_full
 
 
 def test_the_chain_of_a_device_that_is_gone_is_forgotten(folder):
     some = opened(folder, segment_bytes=10)
     some.append([(A, body(0)), (B, body(0))])
-    some.forget(A)
+    some.drop_chain(A)
     some.append([(B, body(1))])
     assert set(some.heads) == {B}

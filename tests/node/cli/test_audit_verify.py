@@ -5,7 +5,7 @@ import json
 import pytest
 
 from strongroom_node.audit import chain
-from strongroom_node.audit.chain import Link
+from strongroom_node.audit.chain import ChainLink
 
 ID, OTHER = "ab" * 8, "cd" * 8
 
@@ -13,9 +13,9 @@ ID, OTHER = "ab" * 8, "cd" * 8
 @pytest.fixture
 def log(vault, tmp_path):
     """Two files of one log, of which the cluster knows the last record; their paths."""
-    lines, last = [], Link()
+    lines, last = [], ChainLink()
     for _ in range(5):
-        [line], last = chain.extend(ID, last, [b'{"time":"now"}'])
+        [line], last = chain.extend_chain(ID, last, [b'{"time":"now"}'])
         lines.append(line + b"\n")
     paths = [tmp_path / "old", tmp_path / "new"]
     for path, some in zip(paths, (lines[:3], lines[3:]), strict=True):

@@ -154,9 +154,9 @@ def imported_by(code: str) -> set[str]:
 def test_starting_imports_nothing_heavy() -> None:
     """A start must stay under 100 ms; what is imported is the cause, and does not vary with the machine as time does."""
     names = imported_by(
-        "from strongroom_node.cli.lookup import find, load\n"
+        "from strongroom_node.cli.lookup import find_command, load_command\n"
         "import strongroom_node.cli.main\n"
-        "load(find(['status']).node)",
+        "load_command(find_command(['status']).node)",
     )
     assert not names & HEAVY
     own = {name for name in names if name.startswith("strongroom")}

@@ -57,7 +57,7 @@ def test_a_terminal_too_narrow_for_that_has_a_block_for_each_row() -> None:
 def test_only_a_terminal_has_a_width() -> None:
     def printed(out: int) -> str:
         with os.fdopen(out, "w") as stdout:
-            Streams(io.BytesIO(), stdout, io.StringIO()).table(("A", "B"), [("x" * 30, "y" * 30)])
+            Streams(io.BytesIO(), stdout, io.StringIO()).print_table(("A", "B"), [("x" * 30, "y" * 30)])
         return os.read(own, 1000).decode().replace("\r\n", "\n")
 
     own, out = pty.openpty()

@@ -185,7 +185,7 @@ class Operator:
     async def rekey(self) -> None:
         rekey = self.node.core.keeper.rekey
         begun = await rekey.start(RekeyBody(secret_shares=1, secret_threshold=1))
-        done = await rekey.update(b64decode(self.node.share), begun["nonce"])
+        done = await rekey.submit_share(b64decode(self.node.share), begun["nonce"])
         self.node.share, self.archive = done["keys_base64"][0], b""
 
 

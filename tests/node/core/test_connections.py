@@ -4,7 +4,7 @@ import ssl
 import pytest
 from support.mounted import Clock, a_mount
 
-from strongroom_node.core.connections import TRY_SECONDS, WAITING_MAX, Connections
+from strongroom_node.core.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.telemetry.metrics import Metrics
 
@@ -21,7 +21,7 @@ def metrics():
 
 @pytest.fixture
 def system(metrics, clock):
-    return Connections(metrics, clock).of(a_mount("database"), "pg")
+    return ExternalSystems(metrics, clock).get_system(a_mount("database"), "pg")
 
 
 def ask(system, error=None):
@@ -55,18 +55,18 @@ def test_while_a_system_is_away_requests_are_refused_at_once_and_one_tries(syste
     system.require()
     outage(system, ConnectionResetError())
     outage(system, TimeoutError())
-    assert system.next_try == clock() + 2
+    assert system.next_probe_time == clock() + 2
     with pytest.raises(SystemUnreachable, match=r'"pg" cannot be reached \(no answer in time\), next try in 2 s'):
         system.require()
     clock.advance(2)
     system.require()
     with pytest.raises(SystemUnreachable):
         system.require()
-    clock.advance(TRY_SECONDS)  # whoever tried may have gone
+    clock.advance(PROBE_TIMEOUT_SECONDS)  # whoever tried may have gone
     system.require()
     ask(system)
     system.require()
-    assert (system.state, system.error, system.next_try) == ("ok", "", None)
+    assert (system.state, system.error, system.next_probe_time) == ("ok", "", None)
 
 
 def test_a_refusal_of_a_statement_is_an_answer_and_one_of_the_engine_is_not_fine(system):
@@ -86,7 +86,7 @@ async def test_who_is_cancelled_says_nothing_of_the_system(system):
 
 
 def test_so_many_requests_may_wait_and_all_is_counted(system, metrics):
-    waiting = [system.waiting() for _ in range(WAITING_MAX)]
+    waiting = [system.waiting() for _ in range(QUEUED_MAX)]
     for each in waiting:
         each.__enter__()
     with pytest.raises(Unavailable, match="too much to do"), system.waiting():
@@ -95,7 +95,7 @@ def test_so_many_requests_may_wait_and_all_is_counted(system, metrics):
         each.__exit__(None, None, None)
     ask(system)
     text = metrics.render("prometheus").body.decode()
-    assert f'vault_connections_wait_count{{connection="pg",mount="database/"}} {WAITING_MAX}\n' in text
+    assert f'vault_connections_wait_count{{connection="pg",mount="database/"}} {QUEUED_MAX}\n' in text
     assert 'vault_connections_refused{connection="pg",mount="database/"} 1\n' in text
     assert 'vault_connections_change_count{connection="pg",mount="database/",operation="make"} 1\n' in text
     assert system.requests_waiting == 0

@@ -47,7 +47,7 @@ PATHS = (
 async def client_of(*paths):
     """A node with such an engine at `own/`, and a client of it."""
     async with running_node() as node, edge(node.core) as listening:
-        node.core.parts.plugins.provide(EngineType(name="own", summary="", make=Engine, paths=paths))
+        node.core.parts.plugins.register(EngineType(name="own", summary="", make=Engine, paths=paths))
         await node.ask("update", "sys/mounts/own", type="own", config={"allowed_response_headers": ["Replay-Nonce"]})
         client = await listening.connect()
         client.node = node

@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from strongroom_node.core import engine_cleanup as closing_module
-from strongroom_node.core.engine_cleanup import close
+from strongroom_node.core.engine_cleanup import close_in_background
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.path import Path
@@ -32,7 +32,7 @@ async def _connect(engine, _request):
 async def holding(node):
     """A mount whose engine holds one connection; the engine's class, which counts what is open."""
     kind = type("Holding", (Holding,), {})
-    node.core.parts.plugins.provide(EngineType("holding", "", make=kind, paths=(Path("use", read=_connect),)))
+    node.core.parts.plugins.register(EngineType("holding", "", make=kind, paths=(Path("use", read=_connect),)))
     await node.ask("update", "sys/mounts/held", type="holding")
     await node.ask("read", "held/use")
     assert kind.opened == 1
@@ -92,7 +92,7 @@ async def test_no_engine_is_made_while_the_others_are_closed(node, holding):
 
 
 async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
-    monkeypatch.setattr(closing_module, "CLOSE_SECONDS_MAX", 0.0)
+    monkeypatch.setattr(closing_module, "CLOSE_TIMEOUT_SECONDS", 0.0)
     closed = []
 
     class Hangs(Engine):
@@ -113,7 +113,7 @@ async def test_an_engine_that_hangs_or_fails_holds_up_no_other(monkeypatch):
     closing = BackgroundTasks()
     with capture_logs() as logs:
         for engine in (Hangs(), Fails(), Closes()):
-            close(engine, f"{type(engine).__name__}/", closing)
+            close_in_background(engine, f"{type(engine).__name__}/", closing)
         await closing.join()
     assert len(closed) == 1
     assert {entry["path"]: entry["event"] for entry in logs} == {

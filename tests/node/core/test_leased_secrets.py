@@ -50,7 +50,7 @@ async def rotating(node):
         secrets=(SecretType("creds", take, renew, prolong=prolong),),
         tasks=(TaskType("rotate", rotate),),
     )
-    node.core.parts.plugins.provide(kind)
+    node.core.parts.plugins.register(kind)
     await node.ask("update", "sys/mounts/db", type="rotating")
     return log
 
@@ -98,7 +98,7 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
     word = SecretType("word", drop=lambda tx, lease: tx.delete(lease["record"]))
     kind = EngineType(name="words", summary="", make=Engine, paths=(Path("creds", read=give),), secrets=(word,))
     parts = node.core.parts
-    parts.plugins.provide(kind)
+    parts.plugins.register(kind)
     await node.ask("update", "sys/mounts/words", type="words")
     view = parts.router.find("words/creds").engine.view
     lease_id = (await node.ask("read", "words/creds")).secret.lease_id
@@ -106,15 +106,15 @@ async def test_force_drops_the_lease_of_a_secret_whose_plugin_has_gone(node, mon
     assert view.get("a") is None
 
     lease_id = (await node.ask("read", "words/creds")).secret.lease_id
-    find = parts.plugins.find
+    find = parts.plugins.find_type
 
     def without(name, *, is_auth):
         if name == "words":
             raise BadRequest("plugin not found in the catalog: words")
         return find(name, is_auth=is_auth)
 
-    monkeypatch.setattr(parts.plugins, "find", without)
-    parts.router.forget()
+    monkeypatch.setattr(parts.plugins, "find_type", without)
+    parts.router.close_engines()
     assert isinstance(await node.refusal("update", "sys/leases/revoke", lease_id=lease_id, sync=True), BadRequest)
     assert parts.leases.get(lease_id) is not None
     assert view.get("a") == b"1"

@@ -105,7 +105,7 @@ async def test_a_role_that_changes_while_a_device_is_asked_lets_nobody_in(node, 
             tx.put("role/r", b"")
         await tx.commit()
 
-    monkeypatch.setattr(node.core.logins.gate, "require", confirm)
+    monkeypatch.setattr(node.core.logins.gate, "validate", confirm)
     assert (await with_header(node, "phone", records=["role/other"])).client_token
     with pytest.raises(BadRequest, match="changed during the login"):
         await with_header(node, "phone", records=["role/r"])

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
-from strongroom_node.core.mounts import mount_path
+from strongroom_node.core.mounts import normalize_mount_path
 from strongroom_node.sdk import errors
 
 
@@ -102,10 +102,10 @@ async def test_kv_cannot_go_back_to_version_1(node):
 @given(st.text(max_size=40))
 def test_a_mount_path_has_one_form(text):
     try:
-        path = mount_path(text)
+        path = normalize_mount_path(text)
     except errors.BadRequest:
         return
-    assert mount_path(path) == path
+    assert normalize_mount_path(path) == path
     assert "//" not in path
     assert ".." not in path.split("/")
 

@@ -5,7 +5,7 @@ import asyncio
 from support.mounted import a_mount
 
 from strongroom_node.core import periodic as periodic_module
-from strongroom_node.core.periodic import Periodic
+from strongroom_node.core.periodic import PeriodicRunner
 from strongroom_node.core.router import Route
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -42,13 +42,13 @@ class PeriodicHarness:
         kind = EngineType(mount.type, "", make=None, periodic=None if mount.type == "idle" else run)
         return Route(mount=mount, type=kind, engine=None, table=PathTable(()))
 
-    async def sweep(self):
-        await Periodic(self, self.route_of).sweep()
+    async def run_hooks(self):
+        await PeriodicRunner(self, self.route_of).run_hooks()
         return self.visited
 
 
 async def test_only_mounts_in_service_that_have_work_are_visited():
-    assert await PeriodicHarness(one=None, idle=None, tainted=None, two=None).sweep() == ["one", "two"]
+    assert await PeriodicHarness(one=None, idle=None, tainted=None, two=None).run_hooks() == ["one", "two"]
 
 
 async def test_one_that_fails_does_not_keep_the_others_from_their_work():
@@ -59,11 +59,11 @@ async def test_one_that_fails_does_not_keep_the_others_from_their_work():
         raise NotActive("not active")
 
     harness = PeriodicHarness(unknown=BadRequest("no such type"), broken=broken, standby=standby, last=None)
-    assert await harness.sweep() == ["broken", "standby", "last"]
+    assert await harness.run_hooks() == ["broken", "standby", "last"]
 
 
 async def test_one_that_takes_long_is_broken_off(monkeypatch):
-    monkeypatch.setattr(periodic_module, "MOUNT_SECONDS_MAX", 0.0)
+    monkeypatch.setattr(periodic_module, "HOOK_TIMEOUT_SECONDS", 0.0)
     cancelled = []
 
     async def slow():
@@ -73,12 +73,12 @@ async def test_one_that_takes_long_is_broken_off(monkeypatch):
             cancelled.append("slow")
             raise
 
-    assert await PeriodicHarness(slow=slow, last=None).sweep() == ["slow", "last"]
+    assert await PeriodicHarness(slow=slow, last=None).run_hooks() == ["slow", "last"]
     assert cancelled == ["slow"]
 
 
 async def test_one_that_takes_long_delays_no_other(monkeypatch):
-    monkeypatch.setattr(periodic_module, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(periodic_module, "HOOK_WAIT_SECONDS", 0.0)
     others = asyncio.Event()
 
     async def slow():
@@ -87,7 +87,7 @@ async def test_one_that_takes_long_delays_no_other(monkeypatch):
     async def last():
         others.set()
 
-    assert await PeriodicHarness(slow=slow, also_slow=slow, last=last).sweep() == ["slow", "also_slow", "last"]
+    assert await PeriodicHarness(slow=slow, also_slow=slow, last=last).run_hooks() == ["slow", "also_slow", "last"]
 
 
 async def test_a_mount_may_be_removed_while_another_works():
@@ -95,7 +95,7 @@ async def test_a_mount_may_be_removed_while_another_works():
         harness.table = {}
 
     harness = PeriodicHarness(one=remove, two=None)
-    assert await harness.sweep() == ["one"]
+    assert await harness.run_hooks() == ["one"]
 
 
 async def test_the_rounds_are_made_while_the_node_is_unsealed(node):
@@ -116,9 +116,9 @@ async def test_a_mount_that_is_disabled_during_a_round_answers_no_more(node):
         return Response(data={})
 
     paths = (Path("x", read=answer),)
-    node.core.parts.plugins.provide(EngineType("due", "", make=Engine, paths=paths, periodic=disable_the_other))
+    node.core.parts.plugins.register(EngineType("due", "", make=Engine, paths=paths, periodic=disable_the_other))
     for name in others.values():
         await node.ask("update", f"sys/mounts/{name}", type="due")
-    await node.core.periodic.sweep()
+    await node.core.periodic.run_hooks()
     assert isinstance(await node.refusal("read", f"{others[visited[0]]}/x"), NotFound)
     assert len(visited) == 1

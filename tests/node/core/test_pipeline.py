@@ -314,7 +314,7 @@ async def test_a_mount_sees_and_sends_the_headers_that_it_may(node):
         return Response(raw=EncodedResponse(200, b"x", headers={"Location": "/x", "Link": "y"}))
 
     paths = (Path("echo", read=echo), Path("file", read=file))
-    node.core.parts.plugins.provide(EngineType(name="echo", summary="", make=Engine, paths=paths))
+    node.core.parts.plugins.register(EngineType(name="echo", summary="", make=Engine, paths=paths))
     await node.ask("update", "sys/mounts/e", type="echo")
     sent = {"If-Match": "1", "X-Other": "2", "Authorization": "Bearer root"}
     answer = await node.ask("read", "e/echo", headers=sent)
@@ -338,7 +338,7 @@ async def leased(node):
         pass
 
     log = {"given": [], "taken": [], "before_given": nothing}
-    node.core.parts.plugins.provide(leasing(log))
+    node.core.parts.plugins.register(leasing(log))
     await node.ask("update", "sys/mounts/db", type="leasing")
     return log
 
@@ -405,7 +405,7 @@ async def test_a_login_that_was_under_way_when_its_method_went_gives_no_token(no
         return Response(login=Login(records=(), alias="ann"))
 
     paths = (Path("login", update=login, unauthenticated=True),)
-    node.core.parts.plugins.provide(EngineType(name="slow", summary="", make=Engine, paths=paths, is_auth=True))
+    node.core.parts.plugins.register(EngineType(name="slow", summary="", make=Engine, paths=paths, is_auth=True))
     await node.ask("update", "sys/auth/slow", type="slow")
     before = node.core.parts.barrier.view("token/id/").walk()
     assert isinstance(await node.refusal("update", "auth/slow/login", ""), errors.NotFound)

@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, WAITING_MAX, Blocking
+from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
 from strongroom_node.engines.pki.role_policy import KeyKind
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.sdk.errors import Unavailable
@@ -17,8 +17,8 @@ from strongroom_node.sdk.errors import Unavailable
 async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
     release = threading.Event()
     mounts, router = node.core.parts.mounts.all(), node.core.parts.router
-    logins, engines = (router.of(mounts[path]).engine.system for path in ("auth/token/", "sys/"))
-    waiting = [asyncio.ensure_future(logins.run_blocking(release.wait)) for _ in range(WAITING_MAX)]
+    logins, engines = (router.get_route(mounts[path]).engine.system for path in ("auth/token/", "sys/"))
+    waiting = [asyncio.ensure_future(logins.run_blocking(release.wait)) for _ in range(QUEUED_MAX)]
     await asyncio.sleep(0)
     with pytest.raises(Unavailable):
         await logins.run_blocking(int)
@@ -58,7 +58,7 @@ async def test_engines_make_rsa_keys_among_long_work(node, monkeypatch, kind, pa
     await node.ask("update", f"sys/mounts/{kind}", type=kind)
     begun = []
     run = node.core.parts.long_work.run
-    monkeypatch.setattr(Blocking, "run", lambda pool, *work: begun.append(pool) or run(*work))
+    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work: begun.append(pool) or run(*work))
     await node.ask("update", path, **fields)
     assert begun == [node.core.parts.long_work]
 
@@ -75,7 +75,7 @@ async def test_threads_let_requests_go_first(node):
 async def test_a_processor_is_left_to_other_requests_while_there_are_many(monkeypatch, others, at_once):
     clock, answered = [0.0], [0]
     monkeypatch.setattr(time, "monotonic", lambda: clock[0])
-    pool = Blocking("login", 2, lambda: answered[0])
+    pool = ThreadPool("login", 2, lambda: answered[0])
     clock[0], answered[0] = 1.0, others
     begun, release = [threading.Event(), threading.Event()], threading.Event()
 

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 
-from strongroom_node.core.wrapping import INVALID
+from strongroom_node.core.wrapping import INVALID_TOKEN
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.request import Operation, Request
 
@@ -42,8 +42,8 @@ async def test_the_original_envelope_comes_out_once(node):
     assert found["data"] == {"a": "1", "deep": {"k": True}}
     assert found["request_id"] == "r"
     assert found["wrap_info"] is None
-    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID
-    assert await refused(node, "sys/wrapping/unwrap", info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID_TOKEN
+    assert await refused(node, "sys/wrapping/unwrap", info.token) == INVALID_TOKEN
 
 
 async def test_of_many_who_unwrap_at_once_one_gets_it(node):
@@ -76,7 +76,7 @@ async def test_the_token_in_the_body_does_not_authenticate(node):
     assert isinstance(
         await node.refusal("update", "sys/wrapping/unwrap", "", token=info.token), errors.PermissionDenied
     )
-    assert await refused(node, "sys/wrapping/unwrap", "", token="hvs.unknown") == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", "", token="hvs.unknown") == INVALID_TOKEN
     assert inside(await node.ask("update", "sys/wrapping/unwrap", token=info.token))["data"] == {"v": "1"}
 
 
@@ -98,21 +98,21 @@ async def test_the_answer_inside_cannot_be_replaced_by_its_holder(node):
     assert isinstance(
         await node.refusal("update", "cubbyhole/response", info.token, response="forged"), errors.PermissionDenied
     )
-    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID_TOKEN
 
 
 async def test_old_clients_read_the_cubbyhole(node):
     info = await wrapped(node)
     data = (await node.ask("read", "cubbyhole/response", info.token)).data
     assert json.loads(data["response"])["data"] == {"v": "1"}
-    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID_TOKEN
 
 
 @pytest.mark.parametrize("path", ["unwrap", "rewrap", "lookup"])
 async def test_an_ordinary_token_wraps_nothing(node, path):
     token = await ordinary(node)
-    assert await refused(node, f"sys/wrapping/{path}", token=token) == INVALID
-    assert await refused(node, f"sys/wrapping/{path}") == INVALID
+    assert await refused(node, f"sys/wrapping/{path}", token=token) == INVALID_TOKEN
+    assert await refused(node, f"sys/wrapping/{path}") == INVALID_TOKEN
     assert await refused(node, f"sys/wrapping/{path}", token="") == (
         "error validating wrapping token: empty token in request body"
     )
@@ -125,8 +125,8 @@ async def test_an_ordinary_token_wraps_nothing(node, path):
 async def test_it_ends_with_its_time(node):
     info = await wrapped(node, 2.0)
     node.time += 2
-    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID
-    assert await refused(node, "sys/wrapping/lookup", "", token=info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID_TOKEN
+    assert await refused(node, "sys/wrapping/lookup", "", token=info.token) == INVALID_TOKEN
 
 
 async def test_lookup_tells_when_where_and_how_long_and_uses_nothing_up(node):
@@ -145,7 +145,7 @@ async def test_rewrapping_keeps_length_path_and_accessor(node):
     node.time += 60
     new = (await node.ask("update", "sys/wrapping/rewrap", token=info.token)).wrap_info
     assert (new.ttl, new.creation_path, new.wrapped_accessor) == (120, "auth/token/create", info.wrapped_accessor)
-    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=info.token) == INVALID_TOKEN
     auth = inside(await node.ask("update", "sys/wrapping/unwrap", token=new.token))["auth"]
     await node.ask("read", "auth/token/lookup-self", auth["client_token"])
 
@@ -197,7 +197,7 @@ async def test_a_jwt_is_signed_and_unwraps_in_either_place(node):
     assert inside(await node.ask("update", "sys/wrapping/unwrap", token=answer.wrap_info.token))["auth"]
     second = await jwt_of(node, policies=["default"])
     assert inside(await node.ask("update", "sys/wrapping/unwrap", second.wrap_info.token))["auth"]
-    assert await refused(node, "sys/wrapping/unwrap", token=second.wrap_info.token) == INVALID
+    assert await refused(node, "sys/wrapping/unwrap", token=second.wrap_info.token) == INVALID_TOKEN
 
 
 async def test_a_forged_jwt_is_refused(node):
@@ -219,7 +219,7 @@ async def test_a_forged_jwt_is_refused(node):
         "é.é.é",
         "A" * 10_000 + "..",
     ):
-        assert await refused(node, "sys/wrapping/unwrap", token=forged) == INVALID
+        assert await refused(node, "sys/wrapping/unwrap", token=forged) == INVALID_TOKEN
     assert inside(await node.ask("update", "sys/wrapping/unwrap", token=plain))["auth"]
 
 
@@ -228,7 +228,7 @@ async def test_a_deeply_nested_jwt_is_only_refused(node):
     deep = base64.urlsafe_b64encode(b"[" * 2700).decode()
     for forged in (f"{deep}.{body[:100]}.{signature}", f"{body[:100]}.{deep}.{signature}"):
         assert len(forged) <= 4096
-        assert await refused(node, "sys/wrapping/lookup", "", token=forged) == INVALID
+        assert await refused(node, "sys/wrapping/lookup", "", token=forged) == INVALID_TOKEN
 
 
 async def test_what_anybody_may_wrap_is_never_signed(node):

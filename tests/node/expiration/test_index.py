@@ -1,15 +1,15 @@
-from strongroom_node.expiration.index import due_key
+from strongroom_node.expiration.index import build_due_key
 from strongroom_node.expiration.lease import Lease, decode_lease, encode_lease
 
 
 async def test_the_listener_hears_of_every_entry(harness):
     heard = []
-    harness.index.listen(heard.append)
+    harness.index.set_listener(heard.append)
     _, entry = await harness.token(ttl=50)
     assert heard == [entry.expire_time]
-    harness.index.wake()
+    harness.index.notify_due()
     assert heard[-1] < harness.clock()
-    harness.index.listen(None)
+    harness.index.set_listener(None)
     await harness.token(ttl=50)
     assert len(heard) == 2
 
@@ -17,10 +17,10 @@ async def test_the_listener_hears_of_every_entry(harness):
 async def test_entries_stand_in_the_order_of_time(harness):
     for ttl in (50, 10, 30):
         await harness.token(ttl=ttl)
-    times = [due.at - harness.clock() for due in harness.index.page(10)]
+    times = [due.at - harness.clock() for due in harness.index.list_due(10)]
     assert [round(time) for time in times] == [10, 30, 50]
-    assert len(harness.index.page(2)) == 2
-    assert len(harness.index.page(10, until=harness.clock() + 11)) == 2  # what is due then, and when to look again
+    assert len(harness.index.list_due(2)) == 2
+    assert len(harness.index.list_due(10, until=harness.clock() + 11)) == 2  # what is due then, and when to look again
 
 
 async def test_an_entry_moves_with_its_time(harness):
@@ -29,11 +29,11 @@ async def test_an_entry_moves_with_its_time(harness):
         harness.index.set_due(tx, "a/b", 0.0, 5.0, "hk")
         harness.index.set_due(tx, "a/b", 5.0, 5.0, "hk")
     await tx.commit()
-    assert view.walk("due") == [due_key(5.0, "a/b")]
+    assert view.walk("due") == [build_due_key(5.0, "a/b")]
     with view.transaction() as tx:
         harness.index.set_due(tx, "a/b", 5.0, 7.0, "hk")
     await tx.commit()
-    assert view.walk("due") == [due_key(7.0, "a/b")]
+    assert view.walk("due") == [build_due_key(7.0, "a/b")]
     with view.transaction() as tx:
         harness.index.set_due(tx, "a/b", 7.0, 0.0)
     await tx.commit()

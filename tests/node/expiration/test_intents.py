@@ -3,12 +3,12 @@
 import pytest
 from support.token_harness import DAY, LIMITS, MOUNT
 
-from strongroom_node.expiration.intents import Intents
-from strongroom_node.expiration.lease import Making
+from strongroom_node.expiration.intents import IntentStore
+from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, Unavailable
 from strongroom_storage.errors import NotActive
 
-SLOW = Making(wait_seconds=10.0)
+SLOW = PendingCreation(wait_seconds=10.0)
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def own_records(harness):
 
 
 def is_stored(harness, lease_id):
-    return Intents(harness.barrier, harness.index, harness.tokens, harness.clock, harness.require_active).is_stored(
+    return IntentStore(harness.barrier, harness.index, harness.tokens, harness.clock, harness.require_active).is_stored(
         lease_id
     )
 
@@ -42,7 +42,7 @@ async def test_all_of_a_lease_is_known_before_the_secret_is_made(harness, owner)
     assert harness.leases.get(intent.lease_id).expire_time == intent.expire_time
     assert own_records(harness) == ["user/ann"]
     harness.clock.pass_(95)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [intent.lease_id]
     assert harness.records() == before
     assert not is_stored(harness, intent.lease_id)
@@ -59,18 +59,18 @@ async def test_what_was_begun_and_not_settled_is_removed_a_minute_later(harness,
     intent = harness.intend(owner, making=SLOW, internal={"user": "ann"})
     await intent.begin()
     harness.clock.pass_(59)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == []
     harness.clock.pass_(2)
     harness.attach()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [intent.lease_id]
     assert harness.pauses == [10.0]
     with pytest.raises(Unavailable):
         await intent.check()
     with pytest.raises(Unavailable):
         await intent.settle({})
-    assert harness.leases.stored(intent.lease_id) is None
+    assert harness.leases.get_stored(intent.lease_id) is None
 
 
 async def test_nothing_can_be_made_once_its_removal_was_claimed(harness, owner):
@@ -92,17 +92,17 @@ async def test_nothing_can_be_made_once_its_removal_was_claimed(harness, owner):
 
 
 async def test_a_removal_that_may_come_too_early_runs_twice(harness, owner):
-    intent = harness.intend(owner, making=Making(again_seconds=600.0))
+    intent = harness.intend(owner, making=PendingCreation(again_seconds=600.0))
     await intent.begin()
     harness.clock.pass_(61)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     harness.clock.pass_(599)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [intent.lease_id]
     harness.clock.pass_(2)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [intent.lease_id] * 2
-    assert harness.leases.stored(intent.lease_id) is None
+    assert harness.leases.get_stored(intent.lease_id) is None
 
 
 async def test_what_was_not_made_after_all_is_dropped(harness, owner):
@@ -120,7 +120,7 @@ async def test_an_intent_goes_with_its_token(harness, owner):
     await harness.tokens.revoke(owner.key)
     with pytest.raises(PermissionDenied):
         await intent.settle({})
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [intent.lease_id]
     assert harness.records() == []
 

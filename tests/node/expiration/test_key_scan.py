@@ -4,7 +4,7 @@ from strongroom_node.expiration import key_scan
 
 
 async def test_requests_have_their_turn_while_many_keys_are_counted(harness, monkeypatch):
-    monkeypatch.setattr(key_scan, "PAGE", 4)
+    monkeypatch.setattr(key_scan, "PAGE_SIZE", 4)
     with harness.index.view.transaction() as tx:
         for number in range(18):
             tx.put(f"held/a/{number:02d}", b"")
@@ -12,6 +12,6 @@ async def test_requests_have_their_turn_while_many_keys_are_counted(harness, mon
     await tx.commit()
     stretches = Stretches(harness.index.view.walk)
     monkeypatch.setattr(type(harness.index.view), "walk", lambda _view, *given: stretches(*given))
-    assert await harness.worker.systems.waiting("a") == 18
+    assert await harness.worker.systems.count_due("a") == 18
     assert (sum(stretches.counts), max(stretches.counts)) == (5, 1)
-    assert await key_scan.number_of(harness.index.view, "held/c") == 0
+    assert await key_scan.count_keys(harness.index.view, "held/c") == 0

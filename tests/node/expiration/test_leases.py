@@ -5,11 +5,11 @@ import pytest
 from support.token_harness import LIMITS, Stretches
 
 from strongroom_node.expiration import intents
-from strongroom_node.expiration.revocation import SLICE
+from strongroom_node.expiration.revocation import SLICE_SIZE
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.crypto.entropy import random_base62
 
 
@@ -40,7 +40,7 @@ async def test_what_is_stored_for_a_lease_stands_behind_that_of_earlier_ones(har
 
 
 async def test_a_lease_with_an_id_of_an_earlier_version_leaves_nothing(harness, monkeypatch):
-    monkeypatch.setattr(intents, "new_lease_id", lambda path, _now: f"{path}/{random_base62(24)}")
+    monkeypatch.setattr(intents, "generate_lease_id", lambda path, _now: f"{path}/{random_base62(24)}")
     _, entry = await harness.token()
     before = harness.records()
     lease_id = (await harness.lease(entry)).secret.lease_id
@@ -51,10 +51,10 @@ async def test_a_lease_with_an_id_of_an_earlier_version_leaves_nothing(harness, 
 
 async def test_too_long_a_secret_is_cut_with_a_warning(harness):
     _, entry = await harness.token()
-    response = await harness.lease(entry, limits=Limits(60, 120), ttl=600)
+    response = await harness.lease(entry, limits=TTLLimits(60, 120), ttl=600)
     assert response.secret.ttl == 120
     assert "capped accordingly" in response.warnings[0]
-    assert (await harness.lease(entry, limits=Limits(60, 120), ttl=0)).secret.ttl == 60
+    assert (await harness.lease(entry, limits=TTLLimits(60, 120), ttl=0)).secret.ttl == 60
 
 
 async def test_a_token_that_went_meanwhile_gets_no_lease(harness):
@@ -67,7 +67,7 @@ async def test_a_token_that_went_meanwhile_gets_no_lease(harness):
 
 async def test_who_can_hold_no_lease_is_refused_before_anything_is_made(harness):
     _, entry = await harness.token(num_uses=1)
-    used = await harness.tokens.use(entry)
+    used = await harness.tokens.consume_use(entry)
     with pytest.raises(BadRequest, match="token had one use left"):
         harness.intend(used)
     with pytest.raises(PermissionDenied):
@@ -83,7 +83,7 @@ async def test_a_batch_tokens_secret_does_not_outlive_it_nor_its_parent(harness)
     renewed = await harness.leases.renew(response.secret.lease_id, 600, renewing, lambda _: LIMITS)
     assert renewed.secret.ttl == 50
     await harness.tokens.revoke(parent.key)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [response.secret.lease_id]
 
 
@@ -96,7 +96,7 @@ async def test_renewal_counts_from_now_and_not_past_the_maximum(harness):
     assert harness.leases.get(lease_id).last_renewal == harness.clock()
     renewed = await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
     assert renewed.secret.ttl == 500
-    assert len(harness.index.page(10)) == 2
+    assert len(harness.index.list_due(10)) == 2
     harness.clock.pass_(499.5)
     renewed = await harness.leases.renew(lease_id, 0, renewing, lambda _: LIMITS)
     assert 0 < harness.leases.get(lease_id).expire_time - harness.clock() <= 0.5
@@ -167,7 +167,7 @@ async def test_a_revocation_that_nobody_finished_is_done_again(harness):
     del harness.revoke_secret
     assert harness.leases.get(lease_id).due < before.due
     harness.clock.pass_(70)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id, lease_id]
     assert harness.leases.get(lease_id) is None
 
@@ -180,7 +180,7 @@ async def test_a_revocation_whose_answer_was_lost_is_done_again(harness):
         await harness.leases.revoke(lease_id)
     del harness.failing[lease_id]
     harness.clock.pass_(70)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
 
@@ -221,7 +221,7 @@ async def test_a_prefix_ends_at_a_slash(harness):
 
 
 async def test_a_prefix_takes_tokens_and_secrets_a_page_at_a_time(harness, monkeypatch):
-    monkeypatch.setattr("strongroom_node.expiration.leases.PAGE", 4)
+    monkeypatch.setattr("strongroom_node.expiration.leases.PAGE_SIZE", 4)
     _, entry = await harness.token()
     logins = [await harness.token(path="auth/u/login/ann") for _ in range(9)]
     leases = [(await harness.lease(entry)).secret.lease_id for _ in range(9)]
@@ -229,7 +229,7 @@ async def test_a_prefix_takes_tokens_and_secrets_a_page_at_a_time(harness, monke
     assert all(harness.tokens.lookup(token) is None for token, _ in logins)
     await harness.leases.revoke_prefix("db", sync=False)
     assert harness.revoked == []
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases)
 
 
@@ -253,16 +253,16 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     harness.failing |= dict.fromkeys((*mine, theirs), RuntimeError("x" * 10_000))
     harness.clock.pass_(601)
     for _ in range(6):
-        harness.clock.at = await harness.worker.sweep()
+        harness.clock.at = await harness.worker.revoke_all_due()
     assert harness.leases.count_irrevocable() == {"fake_1234": 2, "pki_1": 1}
-    assert {lease.id for lease in harness.leases.irrevocable()} == {*mine, theirs}
-    assert len(harness.leases.irrevocable(1)) == 1
-    assert len(harness.leases.irrevocable()[0].error) <= 512
+    assert {lease.id for lease in harness.leases.list_irrevocable()} == {*mine, theirs}
+    assert len(harness.leases.list_irrevocable(1)) == 1
+    assert len(harness.leases.list_irrevocable()[0].error) <= 512
     assert harness.revoked == []
     await harness.leases.revoke_prefix("db", force=True)
     harness.failing.clear()
     await harness.leases.revoke_later(theirs)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.leases.count_irrevocable() == {}
     assert theirs in harness.revoked
     assert harness.records() == []
@@ -270,13 +270,13 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
 
 async def test_requests_have_their_turn_while_many_leases_are_to_be_revoked_later(harness, monkeypatch):
     _, entry = await harness.token()
-    leases = [(await harness.lease(entry)).secret.lease_id for _ in range(10 * SLICE)]
+    leases = [(await harness.lease(entry)).secret.lease_id for _ in range(10 * SLICE_SIZE)]
     stretches = Stretches(harness.index.expire)
     monkeypatch.setattr(harness.index, "expire", stretches)
     await harness.leases.revoke_prefix("db", sync=False)
     assert sum(stretches.counts) == len(leases)
-    assert max(stretches.counts) <= SLICE
-    await harness.worker.sweep()
+    assert max(stretches.counts) <= SLICE_SIZE
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases)
 
 

@@ -9,7 +9,7 @@ from support.token_harness import DAY, Stretches
 from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import systems as systems_module
-from strongroom_node.expiration.lease import Making
+from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid
 
@@ -39,9 +39,9 @@ class Outage:
 async def run_until(harness, end):
     """Sweep whenever there is something to do."""
     while harness.clock() < end:
-        next_at = await harness.worker.sweep()
+        next_at = await harness.worker.revoke_all_due()
         harness.clock.at = max(harness.clock(), min(end, next_at))
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
 
 
 async def test_an_outage_gives_up_no_lease_and_delays_no_other_system(harness, owner):
@@ -74,11 +74,11 @@ async def test_an_outage_costs_a_lease_two_writes(harness, owner):
     assert harness.index.view.index_of("id/" + lease_id) == held
     outage.away.clear()
     await run_until(harness, start + 31 * MINUTE + 1)
-    assert harness.leases.stored(lease_id) is None
+    assert harness.leases.get_stored(lease_id) is None
 
 
 async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(harness, owner, monkeypatch):
-    monkeypatch.setattr(removal_module, "REMOVAL_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(5)]
     stuck = leases[0]
 
@@ -89,15 +89,15 @@ async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(h
 
     harness.revoke_secret = revoke
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases[1:])
     assert harness.leases.get(stuck).attempts == 1
 
 
 async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "WAITING_MAX", 8)
-    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
-    monkeypatch.setattr(systems_module, "PATIENCE_SECONDS", 0.01)
+    monkeypatch.setattr(queue_module, "QUEUED_MAX", 8)
+    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
     harness.attach()
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     answers = asyncio.Event()
@@ -108,35 +108,35 @@ async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, mon
 
     harness.revoke_secret = revoke
     harness.clock.pass_(11)
-    await harness.worker.scan()
+    await harness.worker.scan_due()
     assert len(harness.index.view.walk("held")) == 38  # beside 4 that are being removed, and 8 that wait
     answers.set()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases)
     assert harness.index.view.walk("held") == []
 
 
 async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "WAITING_MAX", 8)
-    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
+    monkeypatch.setattr(queue_module, "QUEUED_MAX", 8)
+    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     held = []
-    monkeypatch.setattr(harness.leases.removal, "hold", held.append)
+    monkeypatch.setattr(harness.leases.removal, "mark_held", held.append)
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases)
     assert not held
 
 
 async def test_requests_have_their_turn_while_many_leases_go(harness, owner, monkeypatch):
-    for _ in range(20 * removal_module.SLICE):
+    for _ in range(20 * removal_module.SLICE_SIZE):
         await harness.lease(owner, ttl=10)
-    stretches = Stretches(harness.index.stored)
-    monkeypatch.setattr(harness.index, "stored", stretches)
+    stretches = Stretches(harness.index.get_in_transaction)
+    monkeypatch.setattr(harness.index, "get_in_transaction", stretches)
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.leases.list_page("db") == []
-    assert max(stretches.counts) <= removal_module.SLICE
+    assert max(stretches.counts) <= removal_module.SLICE_SIZE
 
 
 async def test_secrets_are_taken_back_together_where_the_engine_can(harness, owner):
@@ -149,7 +149,7 @@ async def test_secrets_are_taken_back_together_where_the_engine_can(harness, own
 
     harness.revoke_together = together
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert [len(batch) for batch in batches] == [64, 36]
     assert set.union(*batches) == leases
     assert harness.revoked == []
@@ -165,7 +165,7 @@ async def test_one_that_is_refused_does_not_keep_its_batch(harness, owner):
 
     harness.revoke_together = together
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(set(leases) - {leases[3]})
     assert "owns objects" in harness.leases.get(leases[3]).error
 
@@ -175,7 +175,7 @@ async def test_a_record_of_the_engine_that_cannot_be_read_stops_nobody_else(harn
     good = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[broken] = FrameInvalid("damaged")
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [good]
     assert harness.leases.get(broken).attempts == 1
 
@@ -185,12 +185,12 @@ async def test_an_irrevocable_lease_is_tried_once_a_day(harness, owner):
     harness.failing[lease_id] = RuntimeError("no such role")
     start = harness.clock()
     await run_until(harness, start + 12 * 60 * MINUTE)
-    assert [lease.id for lease in harness.leases.irrevocable()] == [lease_id]
+    assert [lease.id for lease in harness.leases.list_irrevocable()] == [lease_id]
     harness.failing.clear()
     await run_until(harness, start + 23 * 60 * MINUTE)
     assert harness.revoked == []
     harness.clock.pass_(2 * 60 * MINUTE)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id]
     assert harness.leases.count_irrevocable() == {}
 
@@ -205,7 +205,7 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
         tx.put("irrevocable/a/damaged", b"")
     await tx.commit()
     await harness.index.retry_irrevocable(lambda lease: lease.mount_accessor == "fake_1234", harness.clock())
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id]
 
 
@@ -213,9 +213,9 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
 async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system(
     harness, owner, monkeypatch, waiting_max
 ):
-    monkeypatch.setattr(queue_module, "WAITING_MAX", waiting_max)
-    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
-    monkeypatch.setattr(systems_module, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(queue_module, "QUEUED_MAX", waiting_max)
+    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.0)
     wait_is_over, leases_are_revoked = asyncio.Event(), asyncio.Event()
     intents, leases, pauses = [], [], []
 
@@ -231,26 +231,26 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
     harness.pause, harness.revoke_secret = pause, revoke
     harness.attach()
     for _ in range(5):
-        intent = harness.intend(owner, making=Making(wait_seconds=20.0), ttl=60)
+        intent = harness.intend(owner, making=PendingCreation(wait_seconds=20.0), ttl=60)
         await intent.begin()
         intents.append(intent.lease_id)
         harness.clock.pass_(1)
         leases += [(await harness.lease(owner, ttl=60)).secret.lease_id for _ in range(10)]
         harness.clock.pass_(1)
     harness.clock.pass_(60)
-    await harness.worker.scan()
+    await harness.worker.scan_due()
     async with asyncio.timeout(20):
         await leases_are_revoked.wait()
     assert sorted(harness.revoked) == sorted(leases), "no intent is removed before its wait is over"
     wait_is_over.set()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(leases + intents)
     assert set(pauses) == {20.0}
     assert len(pauses) <= len(intents)
 
 
 async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 1)
+    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 1)
     for _ in range(8):
         await harness.lease(owner, system="pg", ttl=10)
 
@@ -260,6 +260,6 @@ async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner
     harness.revoke_secret = revoke
     harness.clock.pass_(10)
     with capture_logs() as logs:
-        await harness.worker.sweep()
+        await harness.worker.revoke_all_due()
     assert {log["event"] for log in logs} == {"revocation is behind, expired credentials still exist"}
     assert [(log["system"], log["number"], log["seconds"]) for log in logs] == [("pg", 6, 40), ("pg", 3, 100)]

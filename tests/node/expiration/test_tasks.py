@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from strongroom_node.expiration import tasks as tasks_module
-from strongroom_node.expiration.tasks import retry_seconds, task_key
+from strongroom_node.expiration.tasks import build_task_key, compute_retry_delay
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_node.sdk.tasks import Task
 
-KEY = task_key("fake_1234", "rotate", "app/one")
+KEY = build_task_key("fake_1234", "rotate", "app/one")
 
 
 class Engine:
@@ -38,14 +38,14 @@ async def schedule(harness, at, key=KEY, system=""):
 async def test_a_task_is_done_at_its_time_and_again_when_it_says(harness):
     engine = Engine(harness, 30)
     await schedule(harness, harness.clock() + 10)
-    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 10, abs=0.002)
+    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 10, abs=0.002)
     assert engine.done == []
     harness.clock.pass_(10.01)
     harness.attach()  # another node took over
-    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 30, abs=0.002)
+    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 30, abs=0.002)
     assert engine.done == ["app/one"]
     harness.clock.pass_(30.01)
-    assert await harness.worker.sweep() is None
+    assert await harness.worker.revoke_all_due() is None
     assert engine.done == ["app/one"] * 2
     assert harness.records() == []
 
@@ -55,7 +55,7 @@ async def test_scheduling_again_moves_a_task_and_none_forgets_it(harness):
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)
     harness.clock.pass_(20)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert (engine.done, len(harness.index.view.walk("when"))) == ([], 1)
     await schedule(harness, 0.0)
     assert harness.records() == []
@@ -66,14 +66,14 @@ async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness
     await schedule(harness, harness.clock() + 1)
     waits = []
     for _ in range(4):
-        harness.clock.at = (await harness.worker.sweep()) + 0.01
-        waits.append(await harness.worker.sweep() - harness.clock())
+        harness.clock.at = (await harness.worker.revoke_all_due()) + 0.01
+        waits.append(await harness.worker.revoke_all_due() - harness.clock())
         if len(waits) == 3:
             assert harness.tasks.get(KEY) == Task(at=harness.tasks.get(KEY).at, attempts=2, error="away")
     assert [round(wait) for wait in waits] == [10, 20, 60, 1000]
     assert harness.tasks.get(KEY).attempts == 0
     assert engine.done == ["app/one"] * 4
-    assert [retry_seconds(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
+    assert [compute_retry_delay(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
 
 
 async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harness):
@@ -83,11 +83,11 @@ async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harnes
 
     harness.run_task = run
     await schedule(harness, harness.clock() - 1)
-    assert await harness.worker.sweep() == pytest.approx(harness.clock() + 500, abs=0.002)
+    assert await harness.worker.revoke_all_due() == pytest.approx(harness.clock() + 500, abs=0.002)
 
 
 async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, monkeypatch):
-    monkeypatch.setattr(tasks_module, "AT_ONCE_MAX", 2)
+    monkeypatch.setattr(tasks_module, "CONCURRENT_TASKS_MAX", 2)
     go, done = asyncio.Event(), []
 
     async def run(accessor, kind, name):
@@ -97,15 +97,15 @@ async def test_a_system_that_does_not_answer_delays_only_its_own_tasks(harness, 
 
     harness.run_task = run
     for number in range(4):
-        await schedule(harness, harness.clock() - 2, task_key("a", "rotate", f"slow{number}"), "slow")
-        await schedule(harness, harness.clock() - 1, task_key("a", "rotate", f"quick{number}"), f"pg{number}")
-    await harness.worker.scan()
+        await schedule(harness, harness.clock() - 2, build_task_key("a", "rotate", f"slow{number}"), "slow")
+        await schedule(harness, harness.clock() - 1, build_task_key("a", "rotate", f"quick{number}"), f"pg{number}")
+    await harness.worker.scan_due()
     while len(done) < 4:
         await asyncio.sleep(0)
     assert sorted(done) == [f"quick{number}" for number in range(4)]
     go.set()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert len(done) == 8
     assert harness.records() == []

@@ -11,7 +11,7 @@ from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import revocation as removal_module
 from strongroom_node.expiration import tidy as tidy_module
 from strongroom_node.expiration import worker as worker_module
-from strongroom_node.expiration.index import due_key
+from strongroom_node.expiration.index import build_due_key
 from strongroom_node.expiration.lease import Lease, encode_lease
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.response import Response, Secret
@@ -21,13 +21,13 @@ async def test_what_has_ended_is_swept_and_the_next_end_told(harness):
     _, entry = await harness.token(ttl=DAY)
     first = (await harness.lease(entry, ttl=100)).secret.lease_id
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
-    next_at = await harness.worker.sweep()
+    next_at = await harness.worker.revoke_all_due()
     assert next_at == pytest.approx(harness.clock() + 100, abs=0.002)
     harness.clock.pass_(100)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [first]
     harness.clock.pass_(100)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [first, second]
 
 
@@ -36,7 +36,7 @@ async def test_an_ended_token_takes_its_leases_along(harness):
     _, child = await harness.token(entry, ttl=5000)
     lease_ids = {(await harness.lease(owner)).secret.lease_id for owner in (entry, child)}
     harness.clock.pass_(50)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert set(harness.revoked) == lease_ids
     assert harness.records() == []
 
@@ -47,7 +47,7 @@ async def test_a_new_process_goes_on_at_once(harness):
         await harness.lease(entry, ttl=10)
     harness.clock.pass_(11)
     harness.attach()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert len(harness.revoked) == 5
 
 
@@ -58,7 +58,7 @@ async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
     harness.clock.pass_(10.002)
     tries = []
     for _ in range(20):
-        next_at = await harness.worker.sweep()
+        next_at = await harness.worker.revoke_all_due()
         lease = harness.leases.get(lease_id)
         if lease.is_irrevocable:
             break
@@ -69,8 +69,8 @@ async def test_a_failing_revocation_is_tried_six_times_then_given_up(harness):
     assert lease.attempts == 6
     assert "role does not exist" in lease.error
     harness.clock.pass_(10_000)
-    assert await harness.worker.sweep() is not None  # the token's own end
-    assert harness.leases.irrevocable()[0].id == lease_id
+    assert await harness.worker.revoke_all_due() is not None  # the token's own end
+    assert harness.leases.list_irrevocable()[0].id == lease_id
 
 
 async def test_a_lease_that_works_again_is_revoked(harness):
@@ -78,19 +78,19 @@ async def test_a_lease_that_works_again_is_revoked(harness):
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("away")
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     harness.failing.clear()
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id]
     assert harness.leases.get(lease_id) is None
 
 
 async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness, monkeypatch):
-    monkeypatch.setattr(removal_module, "REMOVAL_SECONDS_MAX", 0.01)
-    monkeypatch.setattr(queue_module, "AT_ONCE_MAX", 4)
-    monkeypatch.setattr(queue_module, "WAITING_MAX", 6)
-    monkeypatch.setattr(worker_module, "BATCH", 4)
+    monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
+    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(queue_module, "QUEUED_MAX", 6)
+    monkeypatch.setattr(worker_module, "BATCH_SIZE", 4)
     slow = Mount(uuid="u2", path="slow/", type="fake", accessor="slow_1")
     _, entry = await harness.token(ttl=DAY)
     for _ in range(10):
@@ -106,7 +106,7 @@ async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness,
 
     harness.revoke_secret = revoke
     harness.clock.pass_(21)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert sorted(harness.revoked) == sorted(quick)
     assert len(called) == 4
     assert [harness.leases.get(f"slow/x/{name}").attempts for name in harness.leases.list_page("slow/x")] == [0] * 10
@@ -121,10 +121,10 @@ async def test_stale_entries_are_forgotten(harness):
         harness.index.set_due(tx, lease_id, 0.0, 7.0)
         harness.index.set_due(tx, entry.lease_id, 0.0, 8.0, entry.key)
     await tx.commit()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == []
-    assert harness.tokens.stored(entry.key) is not None
-    assert len(harness.index.page(10)) == 2
+    assert harness.tokens.get_stored(entry.key) is not None
+    assert len(harness.index.list_due(10)) == 2
 
 
 async def test_it_wakes_when_an_earlier_end_is_registered(harness):
@@ -197,7 +197,7 @@ async def test_tidying_runs_in_the_background_once(harness):
         task.cancel()
     assert harness.revoked == [lease_id]
     harness.clock.pass_(DAY)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.records() == []
     assert harness.worker.start_tidy("leases")
 
@@ -220,7 +220,7 @@ async def test_tidying_passes_over_records_that_cannot_be_read(harness):
         while not all(harness.worker.start_tidy(what) for what in ("leases", "tokens")):
             await asyncio.sleep(0.001)
         task.cancel()
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.revoked == [lost]
 
 
@@ -228,7 +228,7 @@ async def test_requests_have_their_turn_while_sound_leases_are_tidied(harness, m
     _, entry = await harness.token(ttl=DAY)
     for _ in range(20):
         await harness.lease(entry)
-    monkeypatch.setattr(tidy_module, "PAGE", 4)
+    monkeypatch.setattr(tidy_module, "PAGE_SIZE", 4)
     read = Stretches(harness.barrier.read)
     monkeypatch.setattr(harness.barrier, "read", read)
     tidy = tidy_module.LeaseTidy(harness.leases, harness.tokens, harness.index)
@@ -241,19 +241,19 @@ def harness_token_lease():
 
 
 async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
-    monkeypatch.setattr(worker_module, "BATCH", 16)
+    monkeypatch.setattr(worker_module, "BATCH_SIZE", 16)
     for _ in range(100):
         await harness.token(ttl=10)
     pages = []
-    original = harness.index.page
+    original = harness.index.list_due
 
     def page(limit, until, after):
         pages.append(limit)
         return original(limit, until, after)
 
-    harness.index.page = page
+    harness.index.list_due = page
     harness.clock.pass_(11)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.records() == []
     assert set(pages) == {17}
 
@@ -266,19 +266,19 @@ async def test_what_ends_one_after_another_ends_in_few_rounds(harness, monkeypat
     for ttl in range(1, 21):
         await harness.token(ttl=ttl)
     rounds = []
-    original = harness.worker.scan
+    original = harness.worker.scan_due
 
     async def scan():
         rounds.append(time.monotonic())
         return await original()
 
-    harness.worker.scan = scan
+    harness.worker.scan_due = scan
     task = asyncio.ensure_future(harness.worker.run())
     try:
         async with asyncio.timeout(60):
             while harness.records():
                 harness.clock.pass_(0.05)
-                harness.index.wake()
+                harness.index.notify_due()
                 await asyncio.sleep(0)
     finally:
         task.cancel()
@@ -317,7 +317,7 @@ async def compare(plan):
             elif what == "pass":
                 harness.clock.pass_(number + 0.01)
             elif what == "sweep":
-                await harness.worker.sweep()
+                await harness.worker.revoke_all_due()
                 swept()
             elif what == "token":
                 await harness.token(ttl=number)
@@ -353,10 +353,10 @@ async def test_a_record_that_cannot_be_read_does_not_keep_the_others_waiting(har
             tx.put(key, b"\xff")
     await tx.commit()
     harness.clock.pass_(11)
-    next_at = await harness.worker.sweep()
+    next_at = await harness.worker.revoke_all_due()
     assert next_at > harness.clock() + 60
     assert harness.revoked == [good]
-    assert harness.tokens.stored(ends.key) is None
+    assert harness.tokens.get_stored(ends.key) is None
 
 
 def test_what_is_stored_prints_without_secrets(harness):
@@ -384,7 +384,7 @@ async def test_leases_of_the_first_release_are_taken_over(harness):
         for lease_id, more in stored.items():
             tx.put("id/" + lease_id, msgspec.msgpack.encode({"id": lease_id, **common, **times, **more}))
             if "due" in more:
-                tx.put("due/" + due_key(more["due"], lease_id), b"")
+                tx.put("due/" + build_due_key(more["due"], lease_id), b"")
         tx.put("irrevocable/db/creds/app/given-up", b"")
     await tx.commit()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
@@ -393,11 +393,11 @@ async def test_leases_of_the_first_release_are_taken_over(harness):
             await asyncio.sleep(0.001)
         assert sorted(harness.revoked) == ["db/creds/app/given-up", "db/creds/app/revoked"]
         harness.clock.pass_(99)
-        await harness.worker.scan()
+        await harness.worker.scan_due()
         assert len(harness.revoked) == 2
         harness.clock.pass_(1.01)
         while harness.leases.list_page("db"):
-            harness.index.wake()
+            harness.index.notify_due()
             await asyncio.sleep(0.001)
         task.cancel()
     assert len(harness.revoked) == 3

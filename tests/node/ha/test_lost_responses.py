@@ -48,7 +48,7 @@ class Standby:
         self.followed = self._log.lead
         router = node.core.parts.router
         self.gateway = Gateway(
-            self, node.core.pipeline.handle, router.where, self._forward, str, str, node.store.traces, router.answers_again
+            self, node.core.pipeline.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
         )  # fmt: skip
         self.asked = 0
 

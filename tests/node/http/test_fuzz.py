@@ -129,7 +129,7 @@ def check(listener, wire, served):
         assert served.deadline > 0
         assert served.buffered_bytes < SETTINGS.head_bytes_max
     for _ in range(3):
-        served.expire()
+        served.handle_timeout()
     assert wire.is_over
     served.connection_lost(None)
     assert not listener.connections

@@ -4,29 +4,29 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.identity.keys import is_id, name_key, pair, split
+from strongroom_node.identity.keys import encode_name, is_id, pack_pair, unpack_pair
 
 
 @given(st.text(max_size=60), st.text(max_size=60))
 def test_names_share_a_key_only_if_they_differ_in_case_alone(one, other):
     if one.lower() != other.lower():
-        assert name_key(one) != name_key(other)
+        assert encode_name(one) != encode_name(other)
 
 
 @given(st.text(st.characters(codec="latin-1", exclude_characters="µßÿ"), max_size=60))
 def test_case_does_not_matter(name):
-    assert name_key(name) == name_key(name.upper()) == name_key(name.lower())
+    assert encode_name(name) == encode_name(name.upper()) == encode_name(name.lower())
 
 
 @pytest.mark.parametrize("lookalike", ["fran\u212a", "\u212bke"])
 def test_what_becomes_another_letter_when_lowered_is_no_way_to_its_name(lookalike):
     """The Kelvin and the Angstrom sign: `lower()` makes them letters that somebody else has."""
-    assert name_key(lookalike) != name_key(lookalike.lower())
+    assert encode_name(lookalike) != encode_name(lookalike.lower())
 
 
 @given(st.text(max_size=300))
 def test_a_key_is_one_harmless_segment(name):
-    key = name_key(name)
+    key = encode_name(name)
     assert key
     assert len(key) <= 200
     assert key.isascii()
@@ -36,8 +36,8 @@ def test_a_key_is_one_harmless_segment(name):
 
 
 def test_nobody_can_choose_the_key_of_a_long_name():
-    assert name_key("x" * 300) != name_key(name_key("x" * 300))
-    assert name_key("!") != name_key("")
+    assert encode_name("x" * 300) != encode_name(encode_name("x" * 300))
+    assert encode_name("!") != encode_name("")
 
 
 def test_only_ids_become_parts_of_keys():
@@ -48,4 +48,4 @@ def test_only_ids_become_parts_of_keys():
 
 def test_pairs():
     first = "11111111-2222-3333-4444-555555555555"
-    assert split(pair(first, "größe")) == (first, "größe")
+    assert unpack_pair(pack_pair(first, "größe")) == (first, "größe")

@@ -4,7 +4,7 @@ import pytest
 from support.mounted import Clock, a_mount
 
 from strongroom_node.identity import lockout as module
-from strongroom_node.identity.lockout import Failures, Lockout, LockoutRule, count_failure
+from strongroom_node.identity.lockout import LockoutRule, LoginFailures, UserLockout, count_failure
 from strongroom_node.sdk.errors import PermissionDenied
 
 
@@ -18,10 +18,10 @@ def mount(**rule):
 
 
 def test_five_failures_lock_for_a_quarter_of_an_hour(clock):
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(5):
         lockout.check(mount(), "ann")
-        lockout.failed(mount(), "ann")
+        lockout.record_failure(mount(), "ann")
     with pytest.raises(PermissionDenied):
         lockout.check(mount(), "ann")
     lockout.check(mount(), "bob")
@@ -30,7 +30,7 @@ def test_five_failures_lock_for_a_quarter_of_an_hour(clock):
         lockout.check(mount(), "ann")
     clock.advance(1)
     lockout.check(mount(), "ann")
-    lockout.failed(mount(), "ann")
+    lockout.record_failure(mount(), "ann")
     lockout.check(mount(), "ann")
 
 
@@ -44,9 +44,9 @@ def test_five_failures_lock_for_a_quarter_of_an_hour(clock):
 )
 def test_accents_and_case_bring_no_further_tries(clock, names, other):
     """Active Directory takes each of these for the same person."""
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for name in names:
-        lockout.failed(mount(), name)
+        lockout.record_failure(mount(), name)
     with pytest.raises(PermissionDenied):
         lockout.check(mount(), other)
     lockout.unlock(mount().accessor, names[1])
@@ -54,39 +54,39 @@ def test_accents_and_case_bring_no_further_tries(clock, names, other):
 
 
 def test_a_success_forgets_the_failures(clock):
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(3):
         for _ in range(4):
-            lockout.failed(mount(), "ann")
-        lockout.succeeded(mount(), "ann")
+            lockout.record_failure(mount(), "ann")
+        lockout.record_success(mount(), "ann")
     lockout.check(mount(), "ann")
 
 
 def test_failures_grow_old(clock):
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(4):
-        lockout.failed(mount(), "ann")
+        lockout.record_failure(mount(), "ann")
     clock.advance(900)
-    lockout.failed(mount(), "ann")
+    lockout.record_failure(mount(), "ann")
     lockout.check(mount(), "ann")
 
 
 def test_the_count_begins_anew_when_there_was_no_failure_for_a_while():
     """Else whoever guesses at a steady pace just below the limit is never stopped."""
     rule = LockoutRule(counter_reset=10)
-    assert count_failure(rule, None, 0) == Failures(1, 0)
-    assert count_failure(rule, Failures(1, 0), 9) == Failures(2, 9)
-    assert count_failure(rule, Failures(2, 9), 18) == Failures(3, 18)
-    assert count_failure(rule, Failures(4, 0), 10) == Failures(1, 10)
+    assert count_failure(rule, None, 0) == LoginFailures(1, 0)
+    assert count_failure(rule, LoginFailures(1, 0), 9) == LoginFailures(2, 9)
+    assert count_failure(rule, LoginFailures(2, 9), 18) == LoginFailures(3, 18)
+    assert count_failure(rule, LoginFailures(4, 0), 10) == LoginFailures(1, 10)
 
 
 def test_the_mount_sets_its_rule(clock):
     tuned = mount(lockout_threshold="3", lockout_duration="2s", lockout_counter_reset_duration="30s")
-    lockout = Lockout(clock, {"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
-    assert lockout.rule(mount()) == LockoutRule(threshold=9, duration=3600)
-    assert lockout.rule(tuned) == LockoutRule(3, 2, 30)
+    lockout = UserLockout(clock, {"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
+    assert lockout.get_rule(mount()) == LockoutRule(threshold=9, duration=3600)
+    assert lockout.get_rule(tuned) == LockoutRule(3, 2, 30)
     for _ in range(3):
-        lockout.failed(tuned, "ann")
+        lockout.record_failure(tuned, "ann")
     with pytest.raises(PermissionDenied):
         lockout.check(tuned, "ann")
     clock.advance(2)
@@ -96,62 +96,62 @@ def test_the_mount_sets_its_rule(clock):
 @pytest.mark.parametrize("disable", [True, "true", "1"])
 def test_it_can_be_switched_off(clock, disable):
     off = mount(lockout_disable=disable, lockout_threshold="1")
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(9):
-        lockout.failed(off, "ann")
+        lockout.record_failure(off, "ann")
     lockout.check(off, "ann")
-    lockout.failed(mount(lockout_threshold=1), "bob")
+    lockout.record_failure(mount(lockout_threshold=1), "bob")
     lockout.check(off, "bob")
 
 
 @pytest.mark.parametrize("nonsense", ["soon", "", None, -3, 0, [], {}, True])
 def test_nonsense_in_the_configuration_does_not_weaken_the_rule(nonsense):
     given = {"lockout_threshold": nonsense, "lockout_duration": nonsense, "lockout_counter_reset": nonsense}
-    assert LockoutRule().changed(given) == LockoutRule()
+    assert LockoutRule().with_overrides(given) == LockoutRule()
 
 
 def test_many_at_once_do_not_tell_which_was_right(clock):
     """All passed `check` before the first was decided; only as many may learn anything as the threshold allows."""
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(100):
         lockout.check(mount(), "ann")
     for _ in range(5):
-        lockout.failed(mount(), "ann")
+        lockout.record_failure(mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.failed(mount(), "ann")
+        lockout.record_failure(mount(), "ann")
     with pytest.raises(PermissionDenied):
-        lockout.succeeded(mount(), "ann")
+        lockout.record_success(mount(), "ann")
 
 
 def test_operators_see_and_unlock(clock):
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for name in ("ann", "bob"):
         for _ in range(5):
-            lockout.failed(mount(), name)
+            lockout.record_failure(mount(), name)
     accessor = mount().accessor
-    assert lockout.locked(clock()) == {accessor: ["ann", "bob"]}
+    assert lockout.list_locked(clock()) == {accessor: ["ann", "bob"]}
     lockout.unlock(accessor, "ann")
     lockout.unlock(accessor, "nobody")
     lockout.check(mount(), "ann")
-    assert lockout.locked(clock()) == {accessor: ["bob"]}
-    lockout.forget_mount(accessor)
-    assert lockout.locked(clock()) == {}
+    assert lockout.list_locked(clock()) == {accessor: ["bob"]}
+    lockout.delete_for_mount(accessor)
+    assert lockout.list_locked(clock()) == {}
 
 
 def test_a_flood_of_names_is_bounded_and_frees_nobody(clock, monkeypatch):
     monkeypatch.setattr(module, "COUNTERS_MAX", 50)
     monkeypatch.setattr(module, "LOCKS_MAX", 50)
-    lockout = Lockout(clock)
+    lockout = UserLockout(clock)
     for _ in range(5):
-        lockout.failed(mount(), "ann")
+        lockout.record_failure(mount(), "ann")
     for number in range(500):
-        lockout.failed(mount(), f"made-up-{number}")
+        lockout.record_failure(mount(), f"made-up-{number}")
     assert len(lockout._failures) == 50
     with pytest.raises(PermissionDenied):
         lockout.check(mount(), "ann")
     once = mount(lockout_threshold=1, lockout_duration=1)
     for number in range(500):
-        lockout.failed(once, f"locked-{number}")
+        lockout.record_failure(once, f"locked-{number}")
         clock.advance(0.1)
     assert len(lockout._locked) <= 50
     with pytest.raises(PermissionDenied):

@@ -22,12 +22,12 @@ async def change(identity, work):
 
 
 def set_members(tx, group_id, members):
-    groups.change_members(tx, group_id, groups.member_changes(tx, group_id, members))
+    groups.change_members(tx, group_id, groups.compute_member_changes(tx, group_id, members))
 
 
 async def make_group(identity, name, *policies, members=(), children=(), kind="internal"):
     def work(tx):
-        group = groups.new(tx, identity.now(), name, kind)
+        group = groups.build_group(tx, identity.now(), name, kind)
         groups.put(tx, None, msgspec.structs.replace(group, policies=policies))
         set_members(tx, group.id, members)
         groups.set_children(tx, group.id, children)
@@ -45,58 +45,58 @@ async def set_entity(identity, entity_id, **changes):
 
 
 async def test_a_login_makes_an_entity_once(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann", {})
-    assert await identity.ensure_login(USERPASS, "ann", {}) == entity_id
-    assert await identity.ensure_login(USERPASS, "bob", {}) != entity_id
-    assert await identity.ensure_login(LDAP, "ann", {}) != entity_id
-    entity = identity.entity(entity_id)
+    entity_id = await identity.ensure_entity(USERPASS, "ann", {})
+    assert await identity.ensure_entity(USERPASS, "ann", {}) == entity_id
+    assert await identity.ensure_entity(USERPASS, "bob", {}) != entity_id
+    assert await identity.ensure_entity(LDAP, "ann", {}) != entity_id
+    entity = identity.get_entity(entity_id)
     assert entity.name.startswith("entity_")
     assert len(entity.name) == len("entity_") + 8
     alias = entity.aliases[0]
     assert (alias.name, alias.mount_accessor, alias.mount_type) == ("ann", USERPASS.accessor, "userpass")
     assert alias.metadata is None
-    assert identity.count() == 3
+    assert identity.count_entities() == 3
 
 
 async def test_logins_at_the_same_time_make_one_entity(identity):
-    made = await asyncio.gather(*(identity.ensure_login(USERPASS, "ann", {"n": str(n)}) for n in range(10)))
+    made = await asyncio.gather(*(identity.ensure_entity(USERPASS, "ann", {"n": str(n)}) for n in range(10)))
     assert len(set(made)) == 1
-    assert identity.count() == 1
+    assert identity.count_entities() == 1
 
 
 async def test_a_login_that_changes_nothing_writes_nothing(identity, store):
-    await identity.ensure_login(USERPASS, "ann", {"team": "red"})
+    await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
     index = store.applied_index
-    await identity.ensure_login(USERPASS, "ann", {"team": "red"})
+    await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
     assert store.applied_index == index
-    await identity.ensure_login(USERPASS, "ann", {"team": "blue"})
+    await identity.ensure_entity(USERPASS, "ann", {"team": "blue"})
     assert store.applied_index > index
-    assert identity.by_alias(USERPASS.accessor, "ann").aliases[0].metadata == {"team": "blue"}
+    assert identity.get_entity_by_alias(USERPASS.accessor, "ann").aliases[0].metadata == {"team": "blue"}
 
 
 async def test_policies_apply_at_once(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann")
-    assert identity.policies_for(entity_id) == ()
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    assert identity.get_policies(entity_id) == ()
     await set_entity(identity, entity_id, policies=("b", "a"))
-    assert identity.policies_for(entity_id) == ("a", "b")
+    assert identity.get_policies(entity_id) == ("a", "b")
     group_id = await make_group(identity, "g", "c", members=[entity_id])
-    assert identity.policies_for(entity_id) == ("a", "b", "c")
+    assert identity.get_policies(entity_id) == ("a", "b", "c")
     await change(identity, lambda tx: set_members(tx, group_id, []))
-    assert identity.policies_for(entity_id) == ("a", "b")
+    assert identity.get_policies(entity_id) == ("a", "b")
 
 
 async def test_policies_are_inherited_upward_only(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann")
-    other_id = await identity.ensure_login(USERPASS, "bob")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
+    other_id = await identity.ensure_entity(USERPASS, "bob")
     child = await make_group(identity, "child", "c", members=[entity_id])
     parent = await make_group(identity, "parent", "p", members=[other_id], children=[child])
     top = await make_group(identity, "top", "t", children=[parent])
-    assert identity.policies_for(entity_id) == ("c", "p", "t")
-    assert identity.policies_for(other_id) == ("p", "t")
-    assert identity.group_ids(entity_id) == ([child], sorted([parent, top]))
-    assert {group.name for group in identity.template_context(entity_id).groups} == {"child", "parent", "top"}
+    assert identity.get_policies(entity_id) == ("c", "p", "t")
+    assert identity.get_policies(other_id) == ("p", "t")
+    assert identity.list_group_ids(entity_id) == ([child], sorted([parent, top]))
+    assert {group.name for group in identity.get_template_context(entity_id).groups} == {"child", "parent", "top"}
     await change(identity, lambda tx: groups.delete(tx, groups.get(tx, parent)))
-    assert identity.policies_for(entity_id) == ("c",)
+    assert identity.get_policies(entity_id) == ("c",)
 
 
 async def test_no_group_is_in_itself(identity):
@@ -106,11 +106,11 @@ async def test_no_group_is_in_itself(identity):
     for parent, child in ((a, a), (a, b), (a, c), (b, c)):
         with pytest.raises(BadRequest, match="cyclic relationship"):
             await change(identity, lambda tx, p=parent, ch=child: groups.set_children(tx, p, [ch]))
-    assert groups.parents(identity.view, c) == []
+    assert groups.list_parents(identity.view, c) == []
 
 
 async def test_a_disabled_entity_and_one_that_is_gone(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
     assert identity.is_active(entity_id)
     await set_entity(identity, entity_id, disabled=True)
     assert not identity.is_active(entity_id)
@@ -119,28 +119,28 @@ async def test_a_disabled_entity_and_one_that_is_gone(identity):
     await make_group(identity, "g", "c", members=[entity_id])
     await change(identity, lambda tx: entities.delete(tx, entities.get(tx, entity_id)))
     assert not identity.is_active(entity_id)
-    assert identity.policies_for(entity_id) == ()
-    assert identity.template_context(entity_id) is None
-    assert identity.by_alias(USERPASS.accessor, "ann") is None
+    assert identity.get_policies(entity_id) == ()
+    assert identity.get_template_context(entity_id) is None
+    assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
     assert [key for key in identity.view.walk() if entity_id in key] == []
-    assert await identity.ensure_login(USERPASS, "ann") != entity_id
+    assert await identity.ensure_entity(USERPASS, "ann") != entity_id
 
 
 @pytest.mark.parametrize("entity_id", ["", "x", "../../core/keyring", "11111111-2222-3333-4444-555555555555"])
 def test_ids_that_are_none(identity, entity_id):
     assert not identity.is_active(entity_id)
-    assert identity.entity(entity_id) is None
-    assert identity.group(entity_id) is None
-    assert identity.by_alias_id(entity_id) is None
+    assert identity.get_entity(entity_id) is None
+    assert identity.get_group(entity_id) is None
+    assert identity.get_entity_by_alias_id(entity_id) is None
 
 
 async def test_two_stores_over_one_barrier_agree(identity, store, clock):
     """A cached standing must not outlive a change that another part of the node, or another node, made."""
-    entity_id = await identity.ensure_login(USERPASS, "ann")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
     other = IdentityStore(store.barrier, clock)
-    assert other.policies_for(entity_id) == ()
+    assert other.get_policies(entity_id) == ()
     await set_entity(identity, entity_id, policies=("a",))
-    assert other.policies_for(entity_id) == ("a",)
+    assert other.get_policies(entity_id) == ("a",)
 
 
 async def test_external_groups_follow_the_login(identity):
@@ -148,18 +148,18 @@ async def test_external_groups_follow_the_login(identity):
 
     def name_it(tx):
         group = groups.get(tx, group_id)
-        alias = entities.new_alias(group_id, LDAP.accessor, "ldap", "Admins", identity.now())
+        alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "Admins", identity.now())
         groups.put(tx, group, msgspec.structs.replace(group, alias=alias))
 
     await change(identity, name_it)
-    entity_id = await identity.ensure_login(LDAP, "ann", group_aliases=["admins", "unknown"])
-    assert identity.policies_for(entity_id) == ("p",)
+    entity_id = await identity.ensure_entity(LDAP, "ann", group_aliases=["admins", "unknown"])
+    assert identity.get_policies(entity_id) == ("p",)
     inner = await make_group(identity, "y", "q", members=[entity_id])
-    assert await identity.ensure_login(LDAP, "ann") == entity_id
-    assert identity.policies_for(entity_id) == ("q",)
-    other = await identity.ensure_login(USERPASS, "bob", group_aliases=["admins"])
-    assert identity.policies_for(other) == ()
-    assert groups.members(identity.view, inner) == [entity_id]
+    assert await identity.ensure_entity(LDAP, "ann") == entity_id
+    assert identity.get_policies(entity_id) == ("q",)
+    other = await identity.ensure_entity(USERPASS, "bob", group_aliases=["admins"])
+    assert identity.get_policies(other) == ()
+    assert groups.list_members(identity.view, inner) == [entity_id]
 
 
 async def test_an_external_group_without_its_alias_loses_who_logs_in(identity):
@@ -168,11 +168,11 @@ async def test_an_external_group_without_its_alias_loses_who_logs_in(identity):
     inner = await make_group(identity, "y", "q")
 
     def name_it(tx):
-        alias = entities.new_alias(group_id, LDAP.accessor, "ldap", "admins", identity.now())
+        alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "admins", identity.now())
         groups.put(tx, groups.get(tx, group_id), msgspec.structs.replace(groups.get(tx, group_id), alias=alias))
 
     await change(identity, name_it)
-    entity_id = await identity.ensure_login(LDAP, "ann", group_aliases=["admins"])
+    entity_id = await identity.ensure_entity(LDAP, "ann", group_aliases=["admins"])
     await change(identity, lambda tx: set_members(tx, inner, [entity_id]))
 
     def forget_it(tx):
@@ -180,14 +180,14 @@ async def test_an_external_group_without_its_alias_loses_who_logs_in(identity):
         groups.put(tx, group, msgspec.structs.replace(group, alias=None))
 
     await change(identity, forget_it)
-    assert identity.policies_for(entity_id) == ("p", "q")
-    assert await identity.ensure_login(LDAP, "ann", group_aliases=["admins"]) == entity_id
-    assert identity.policies_for(entity_id) == ("q",)
+    assert identity.get_policies(entity_id) == ("p", "q")
+    assert await identity.ensure_entity(LDAP, "ann", group_aliases=["admins"]) == entity_id
+    assert identity.get_policies(entity_id) == ("q",)
 
 
 async def test_merging_moves_everything(identity):
-    target = await identity.ensure_login(USERPASS, "ann")
-    source = await identity.ensure_login(LDAP, "anna")
+    target = await identity.ensure_entity(USERPASS, "ann")
+    source = await identity.ensure_entity(LDAP, "anna")
     await set_entity(identity, source, policies=("s",))
     group_id = await make_group(identity, "g", "p", members=[source])
 
@@ -195,22 +195,22 @@ async def test_merging_moves_everything(identity):
         entities.merge(tx, entities.get(tx, target), [entities.get(tx, source)], frozenset(), identity.now())
 
     await change(identity, merge)
-    merged = identity.entity(source)
+    merged = identity.get_entity(source)
     assert merged.id == target
     assert merged.merged == (source,)
-    assert merged.alias_of(LDAP.accessor).merged_from == (source,)
-    assert identity.policies_for(source) == ("p", "s")
+    assert merged.get_alias(LDAP.accessor).merged_from == (source,)
+    assert identity.get_policies(source) == ("p", "s")
     assert identity.is_active(source)
-    assert groups.members(identity.view, group_id) == [target]
-    assert await identity.ensure_login(LDAP, "anna") == target
+    assert groups.list_members(identity.view, group_id) == [target]
+    assert await identity.ensure_entity(LDAP, "anna") == target
     await change(identity, lambda tx: entities.delete(tx, entities.get(tx, target)))
     assert not identity.is_active(source)
 
 
 async def test_merging_two_aliases_of_one_mount_needs_a_choice(identity):
-    target = await identity.ensure_login(USERPASS, "ann")
-    source = await identity.ensure_login(USERPASS, "anna")
-    wanted = identity.entity(source).aliases[0].id
+    target = await identity.ensure_entity(USERPASS, "ann")
+    source = await identity.ensure_entity(USERPASS, "anna")
+    wanted = identity.get_entity(source).aliases[0].id
 
     def merge(tx, *keep):
         entities.merge(tx, entities.get(tx, target), [entities.get(tx, source)], frozenset(keep), identity.now())
@@ -218,16 +218,16 @@ async def test_merging_two_aliases_of_one_mount_needs_a_choice(identity):
     with pytest.raises(BadRequest, match="conflicting_alias_ids_to_keep"):
         await change(identity, merge)
     await change(identity, lambda tx: merge(tx, wanted))
-    assert identity.by_alias(USERPASS.accessor, "anna").id == target
-    assert identity.by_alias(USERPASS.accessor, "ann") is None
+    assert identity.get_entity_by_alias(USERPASS.accessor, "anna").id == target
+    assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
 
 
 async def test_an_alias_belongs_to_one_entity(identity):
-    await identity.ensure_login(USERPASS, "ann")
-    other = await identity.ensure_login(LDAP, "bob")
+    await identity.ensure_entity(USERPASS, "ann")
+    other = await identity.ensure_entity(LDAP, "bob")
 
     def steal(tx):
-        alias = entities.new_alias(other, USERPASS.accessor, "userpass", "ANN", identity.now())
+        alias = entities.build_alias(other, USERPASS.accessor, "userpass", "ANN", identity.now())
         entities.put_alias(tx, entities.get(tx, other), alias, identity.now())
 
     with pytest.raises(BadRequest, match="already in use"):
@@ -235,34 +235,34 @@ async def test_an_alias_belongs_to_one_entity(identity):
 
 
 async def test_a_mount_that_goes_takes_its_aliases_along(identity):
-    both = await identity.ensure_login(USERPASS, "ann")
+    both = await identity.ensure_entity(USERPASS, "ann")
     for number in range(3):
-        await identity.ensure_login(USERPASS, f"user{number}")
-    kept = await identity.ensure_login(LDAP, "ann")
-    await identity.forget_mount(USERPASS.accessor)
-    assert identity.by_alias(USERPASS.accessor, "ann") is None
-    assert identity.entity(both).aliases == ()
-    assert identity.by_alias(LDAP.accessor, "ann").id == kept
+        await identity.ensure_entity(USERPASS, f"user{number}")
+    kept = await identity.ensure_entity(LDAP, "ann")
+    await identity.delete_mount_aliases(USERPASS.accessor)
+    assert identity.get_entity_by_alias(USERPASS.accessor, "ann") is None
+    assert identity.get_entity(both).aliases == ()
+    assert identity.get_entity_by_alias(LDAP.accessor, "ann").id == kept
     assert identity.view.walk(f"alias/name/{USERPASS.accessor}") == []
 
 
 async def test_no_group_is_passed_over_and_one_too_many_is_refused(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
 
     def many(tx):
-        made = [groups.new(tx, identity.now(), f"g{n}", "internal") for n in range(groups.GROUPS_MAX + 4)]
+        made = [groups.build_group(tx, identity.now(), f"g{n}", "internal") for n in range(groups.GROUPS_MAX + 4)]
         for number, group in enumerate(made):
             groups.put(tx, None, msgspec.structs.replace(group, policies=(f"p{number}",)))
-            groups.join(tx, group.id, entity_id)  # as an earlier version, or a directory, did
+            groups.add_member(tx, group.id, entity_id)  # as an earlier version, or a directory, did
         return made
 
     made = await change(identity, many)
-    assert len(identity.policies_for(entity_id)) == len(made)
+    assert len(identity.get_policies(entity_id)) == len(made)
     with pytest.raises(BadRequest, match="is in 4096 groups already"):
         await make_group(identity, "more", members=[entity_id])
     await change(identity, lambda tx: set_members(tx, made[0].id, [entity_id]))
     await change(identity, lambda tx: set_members(tx, made[0].id, []))
-    assert "p0" not in identity.policies_for(entity_id)
+    assert "p0" not in identity.get_policies(entity_id)
 
 
 async def test_a_group_has_a_limit_of_groups_above_it(identity, monkeypatch):
@@ -276,37 +276,37 @@ async def test_a_group_has_a_limit_of_groups_above_it(identity, monkeypatch):
 
 
 async def test_what_engines_and_templates_learn(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann", {"team": "red"})
+    entity_id = await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
     await set_entity(identity, entity_id, name="Ann", metadata={"unit": "x"})
-    context = identity.template_context(entity_id)
+    context = identity.get_template_context(entity_id)
     assert (context.id, context.name, dict(context.metadata)) == (entity_id, "Ann", {"unit": "x"})
     assert (context.aliases[0].name, dict(context.aliases[0].metadata)) == ("ann", {"team": "red"})
-    info = identity.entity_info(entity_id)
+    info = identity.get_entity_info(entity_id)
     assert info["name"] == "Ann"
     assert info["aliases"][0]["mount_accessor"] == USERPASS.accessor
-    assert identity.entity_info("nobody") is None
+    assert identity.get_entity_info("nobody") is None
 
 
 async def test_another_spelling_is_another_caller(identity):
     """Where an identity provider tells `Ann` from `ann`, one of them must not get what the other may do."""
-    ann = await identity.ensure_login(LDAP, "ann")
+    ann = await identity.ensure_entity(LDAP, "ann")
     for other in ("Ann", "ANN"):
         with pytest.raises(PermissionDenied, match="in another case"):
-            await identity.ensure_login(LDAP, other)
-    assert await identity.ensure_login(LDAP, "ann") == ann
-    assert await identity.ensure_login(USERPASS, "Ann") != ann
-    assert await identity.ensure_login(LDAP, "fran\u212a") != await identity.ensure_login(LDAP, "frank")
+            await identity.ensure_entity(LDAP, other)
+    assert await identity.ensure_entity(LDAP, "ann") == ann
+    assert await identity.ensure_entity(USERPASS, "Ann") != ann
+    assert await identity.ensure_entity(LDAP, "fran\u212a") != await identity.ensure_entity(LDAP, "frank")
 
 
 async def test_who_types_a_name_may_type_it_in_any_case(identity, store):
-    ann = await identity.ensure_login(LDAP, "Ann", is_typed=True)
+    ann = await identity.ensure_entity(LDAP, "Ann", is_typed=True)
     index = store.applied_index
-    assert await identity.ensure_login(LDAP, "ANN", is_typed=True) == ann
+    assert await identity.ensure_entity(LDAP, "ANN", is_typed=True) == ann
     assert store.applied_index == index
 
 
 async def test_an_alias_has_the_spelling_in_which_the_operator_wrote_it(identity):
-    entity_id = await identity.ensure_login(LDAP, "ann")
+    entity_id = await identity.ensure_entity(LDAP, "ann")
 
     def rename(tx):
         entity = entities.get(tx, entity_id)
@@ -315,37 +315,37 @@ async def test_an_alias_has_the_spelling_in_which_the_operator_wrote_it(identity
 
     await change(identity, rename)
     with pytest.raises(PermissionDenied):
-        await identity.ensure_login(LDAP, "Chief")
-    assert await identity.ensure_login(LDAP, "chief") == entity_id
+        await identity.ensure_entity(LDAP, "Chief")
+    assert await identity.ensure_entity(LDAP, "chief") == entity_id
     with pytest.raises(PermissionDenied):
-        await identity.ensure_login(LDAP, "Chief")
-    assert await identity.ensure_login(LDAP, "CHIEF", is_typed=True) == entity_id
+        await identity.ensure_entity(LDAP, "Chief")
+    assert await identity.ensure_entity(LDAP, "CHIEF", is_typed=True) == entity_id
 
 
 async def test_who_logs_in_first_changes_nobody_elses_standing(identity):
-    entity_id = await identity.ensure_login(USERPASS, "ann")
+    entity_id = await identity.ensure_entity(USERPASS, "ann")
     group_id = await make_group(identity, "g", "p", members=[entity_id])
-    context = identity.template_context(entity_id)
-    await identity.ensure_login(USERPASS, "bob")
+    context = identity.get_template_context(entity_id)
+    await identity.ensure_entity(USERPASS, "bob")
     await make_group(identity, "h", "q")
-    assert identity.template_context(entity_id) == context
-    await identity.ensure_login(USERPASS, "eve")
-    kept = identity.template_context(entity_id)
-    await identity.ensure_login(USERPASS, "kim")
-    assert identity.template_context(entity_id) is kept
-    await change(identity, lambda tx: groups.leave(tx, group_id, entity_id))
-    assert identity.policies_for(entity_id) == ()
+    assert identity.get_template_context(entity_id) == context
+    await identity.ensure_entity(USERPASS, "eve")
+    kept = identity.get_template_context(entity_id)
+    await identity.ensure_entity(USERPASS, "kim")
+    assert identity.get_template_context(entity_id) is kept
+    await change(identity, lambda tx: groups.remove_member(tx, group_id, entity_id))
+    assert identity.get_policies(entity_id) == ()
 
 
 async def test_who_has_a_new_name_keeps_the_entity(identity):
     """Two people shared the name Operator; the entity is that of the one who logged in last."""
-    shared = await identity.ensure_login(LDAP, "Operator", {"name": "op1"}, is_typed=True)
-    other = await identity.ensure_login(LDAP, "op2@a", {"name": "op2"}, is_typed=True, former_names=["Operator"])
+    shared = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_typed=True)
+    other = await identity.ensure_entity(LDAP, "op2@a", {"name": "op2"}, is_typed=True, former_names=["Operator"])
     assert other != shared
     assert (
-        await identity.ensure_login(LDAP, "op1@a", {"name": "Op1"}, is_typed=True, former_names=["Operator"]) == shared
+        await identity.ensure_entity(LDAP, "op1@a", {"name": "Op1"}, is_typed=True, former_names=["Operator"]) == shared
     )
-    assert [alias.name for alias in identity.entity(shared).aliases] == ["op1@a"]
-    assert identity.by_alias(LDAP.accessor, "Operator") is None
-    assert await identity.ensure_login(LDAP, "op1@a", {"name": "op1"}, is_typed=True) == shared
-    assert identity.count() == 2
+    assert [alias.name for alias in identity.get_entity(shared).aliases] == ["op1@a"]
+    assert identity.get_entity_by_alias(LDAP.accessor, "Operator") is None
+    assert await identity.ensure_entity(LDAP, "op1@a", {"name": "op1"}, is_typed=True) == shared
+    assert identity.count_entities() == 2

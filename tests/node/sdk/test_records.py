@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, StringList, Text
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.tokens import engine as tokens
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.ttl import TTLLimits
 
 SECRETS = [f"secrets/{name}" if name in auth.BUILTIN else name for name in engines.BUILTIN]
 """Names of the secrets engines; some have the name of an auth method."""
@@ -32,7 +32,7 @@ def type_named(name, identity=None):
 
 
 def _token_engine(context):
-    limits = SimpleNamespace(limits=lambda _path: Limits(60.0, 60.0))
+    limits = SimpleNamespace(limits=lambda _path: TTLLimits(60.0, 60.0))
     return tokens.TokenEngine(context, SimpleNamespace(view=context.view), limits)
 
 

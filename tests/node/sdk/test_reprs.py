@@ -2,9 +2,9 @@
 
 import pytest
 
-from strongroom_node.core.ceremonies.endpoints import Asked
+from strongroom_node.core.ceremonies.endpoints import CeremonyRequest
 from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, PingIDSettings
-from strongroom_node.identity.mfa.services.service import Caller
+from strongroom_node.identity.mfa.services.service import ServiceUser
 from strongroom_node.sdk.certificates import Block
 from strongroom_node.seals.transit.client import TransitResponse
 
@@ -12,9 +12,9 @@ from strongroom_node.seals.transit.client import TransitResponse
 @pytest.mark.parametrize(
     "holder",
     [
-        Asked("POST", {"key": "hidden"}, is_entitled=False),
+        CeremonyRequest("POST", {"key": "hidden"}, is_entitled=False),
         Block("PRIVATE KEY", b"hidden"),
-        Caller("ann", "127.0.0.1", "hidden"),
+        ServiceUser("ann", "127.0.0.1", "hidden"),
         DuoSettings(secret_key="hidden", integration_key="hidden", api_hostname="duo.example"),
         OktaSettings(org_name="acme", api_token="hidden"),
         PingIDSettings(key=b"hidden", token="hidden", org_alias="acme", idp_url="https://ping.example"),

@@ -208,7 +208,7 @@ async def test_durable_secrets_survive_a_stop(tmp_path):
         'listener "tcp" { address = "127.0.0.1:0" tls_disable = true }\ndisable_mlock = true\n'
     )
     async with running(ServerOptions(config_paths=(str(file),))) as node:
-        made = await node.core.keeper.init(InitBody(secret_shares=1, secret_threshold=1))
+        made = await node.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
         await node.core.keeper.unseal(UnsealBody(key=made["keys_base64"][0]))
         assert (await get(f"{node.address}/v1/auth/token/lookup-self", made["root_token"]))[0] == 200
     async with running(ServerOptions(config_paths=(str(file),))) as node:

@@ -10,7 +10,7 @@ from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.store import open_store
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.cluster.interface import Alone
+from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, read_plan
 from strongroom_node.storages import registry
@@ -51,7 +51,7 @@ async def test_another_storage_is_a_module_and_a_line(tmp_path, monkeypatch):
 
     def open_own(given):
         opened.append(given.config.storage.settings["table"])
-        return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), Alone)
+        return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), StandaloneBackend)
 
     monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_own)))
     monkeypatch.setitem(registry.BUILTIN, "own", "own_storage")
@@ -60,7 +60,7 @@ async def test_another_storage_is_a_module_and_a_line(tmp_path, monkeypatch):
     node = ServerNode(ServerOptions(), plan, log, "")
     try:
         await node.start()
-        made = await node.core.keeper.init(InitBody(secret_shares=1, secret_threshold=1))
+        made = await node.core.keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
         await node.core.keeper.unseal(UnsealBody(key=made["keys"][0]))
         assert node.core.health()["standby"] is False
         assert node.core.leader()["ha_enabled"] is False

@@ -6,8 +6,8 @@ import json
 import pytest
 from support.node import running_node
 
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.manager import Rules
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk import errors
 from strongroom_storage.crypto.entropy import random_bytes
@@ -32,7 +32,7 @@ async def rekeyed(node, shares, threshold):
     """Shares of a new key in `node.shares`."""
     rekey = node.core.keeper.rekey
     begun = await rekey.start(RekeyBody(secret_shares=shares, secret_threshold=threshold))
-    done = await rekey.update(base64.b64decode(node.share), begun["nonce"])
+    done = await rekey.submit_share(base64.b64decode(node.share), begun["nonce"])
     node.shares = done["keys"]
 
 
@@ -114,7 +114,7 @@ async def test_records_tell_of_every_step_and_hold_no_share(tmp_path):
     log = tmp_path / "audit.log"
     async with running_node() as node:
         await rekeyed(node, 2, 2)
-        node.core.auditing.reload(Rules(Folders((tmp_path,))))
+        node.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         await node.ask("update", "sys/audit/file", type="file", options={"file_path": str(log), "log_raw": "true"})
         nonce = (await node.ask("update", "sys/generate-root/attempt", STRANGER, otp=OTP)).data["nonce"]
         answers = [

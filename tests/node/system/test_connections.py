@@ -23,7 +23,7 @@ async def server():
 @pytest.fixture
 async def node(server):
     async with running_node() as made:
-        made.core.parts.plugins.provide(ENGINE)
+        made.core.parts.plugins.register(ENGINE)
         await made.ask("update", "sys/mounts/accounts", type="example")
         await made.ask("update", "accounts/config", host="127.0.0.1", port=server.port, key=KEY)
         await made.ask("update", "accounts/roles/dev", group="people", ttl="1s")
@@ -71,7 +71,7 @@ async def test_an_outage_is_shown_with_the_leases_that_wait(node, server):
     assert await counted(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
-    await node.core.parts.expiration.sweep()
+    await node.core.parts.expiration.revoke_all_due()
     found = await shown(node)
     assert (found["state"], found["leases_waiting"]) == ("away", 1)
     assert found["since"] == "2023-11-14T22:13:30Z"
@@ -109,9 +109,9 @@ async def test_a_mount_that_cannot_be_read_hides_no_other(node, fails, error):
     def fail(_engine):
         raise error
 
-    node.core.parts.plugins.provide(replace(ENGINE, name="broken"))
+    node.core.parts.plugins.register(replace(ENGINE, name="broken"))
     await node.ask("update", "sys/mounts/a", type="broken")
-    node.core.parts.plugins.provide(replace(ENGINE, name="broken", **{fails: fail}))
+    node.core.parts.plugins.register(replace(ENGINE, name="broken", **{fails: fail}))
     await node.ask("update", "sys/mounts/a/tune", description="made anew")
     await node.ask("read", "accounts/creds/dev")
     assert (await shown(node))["mount"] == "accounts/"

@@ -63,7 +63,7 @@ def large(name, field):
 def questions(core):
     """Operation, path and fields of everything that can be asked."""
     for mount in list(core.parts.mounts.all().values()):
-        for path in core.parts.router.of(mount).table.paths:
+        for path in core.parts.router.get_route(mount).table.paths:
             where = mount.path + re.sub(r"\{\w+[+*]?\}", "x", path.pattern)
             if ENDS_IT_ALL.fullmatch(where) is not None:
                 continue

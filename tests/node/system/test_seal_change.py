@@ -29,4 +29,4 @@ async def test_the_new_seal_comes_only_from_the_configuration():
         status = (await node.ask("update", "sys/seal-change/init", token)).data
         assert (status["seal_type"], status["new_seal"]) == ("shamir", "StaticSeal 'k1'")
         response = await node.ask("update", "sys/seal-change/update", token, key=node.share, nonce=status["nonce"])
-        assert (response.data["complete"], node.core.keeper.seal_status()["type"]) == (True, "static")
+        assert (response.data["complete"], node.core.keeper.get_seal_status()["type"]) == (True, "static")

@@ -3,13 +3,13 @@
 import pytest
 from support.node import running_node
 
-from strongroom_node.core.host import Host
+from strongroom_node.core.host import HostServices
 
 
 @pytest.fixture
 async def node():
     levels = []
-    async with running_node(host=Host(set_log_level=lambda level, name: levels.append((level, name)))) as made:
+    async with running_node(host=HostServices(set_log_level=lambda level, name: levels.append((level, name)))) as made:
         made.levels = levels
         yield made
 

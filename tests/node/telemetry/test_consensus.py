@@ -8,7 +8,7 @@ import pytest
 
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
-from strongroom_node.core.cluster.interface import Alone
+from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import DECLARED, Metrics
 
@@ -99,6 +99,6 @@ async def test_numbers_are_those_of_the_store(node) -> None:
 
 async def test_a_node_without_a_cluster_has_none() -> None:
     metrics = Metrics()
-    Alone(None).watch(metrics)
+    StandaloneBackend(None).watch(metrics)
     assert not metrics.watched
     assert not metrics.readings

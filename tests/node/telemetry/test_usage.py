@@ -4,7 +4,7 @@ from support.node import START, running_node
 from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.core.development import make_development
+from strongroom_node.core.development import set_up_development
 from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
 from strongroom_node.telemetry.usage import LeaseExpiryHistogram, UsageCollector, collect_cheap_readings
 from strongroom_storage.seal.errors import SealUnavailable
@@ -49,7 +49,7 @@ async def test_only_a_seal_that_opens_by_itself_can_be_unreachable():
     service = FakeKMS()
     core = create_core(open_store(None), service.seal(), CoreConfig(dev_root_token="root"))
     await core.start()
-    await make_development(core.keeper, core.parts)
+    await set_up_development(core.keeper, core.parts)
     assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
     service.failure = SealUnavailable("gone")
     await core.keeper.watch.look()

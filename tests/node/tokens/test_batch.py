@@ -27,7 +27,7 @@ ENTRY = TokenEntry(
 
 
 def test_a_batch_token_says_what_it_was_made_of():
-    read = batch.unseal(KEY, batch.seal(KEY, ENTRY), "hkey")
+    read = batch.decrypt_token(KEY, batch.encrypt_token(KEY, ENTRY), "hkey")
     assert read is not None
     assert (read.key, read.type, read.renewable, read.accessor) == ("hkey", "batch", False, "")
     assert (read.expire_time, read.ttl) == (160.5, 60.0)
@@ -47,11 +47,11 @@ def test_a_batch_token_says_what_it_was_made_of():
 
 @pytest.mark.parametrize("policies", [("root",), ("default", "root")])
 def test_root_is_refused_whoever_has_the_key(policies):
-    assert batch.unseal(KEY, batch.seal(KEY, replace(ENTRY, policies=policies)), "k") is None
+    assert batch.decrypt_token(KEY, batch.encrypt_token(KEY, replace(ENTRY, policies=policies)), "k") is None
 
 
 def test_nothing_of_it_can_be_read_and_no_two_are_alike():
-    tokens = {batch.seal(KEY, ENTRY) for _ in range(10)}
+    tokens = {batch.encrypt_token(KEY, ENTRY) for _ in range(10)}
     assert len(tokens) == 10
     raw = base64.urlsafe_b64decode(next(iter(tokens)).removeprefix("hvb.") + "==")
     assert b"default" not in raw
@@ -59,32 +59,32 @@ def test_nothing_of_it_can_be_read_and_no_two_are_alike():
 
 @given(st.integers(0), st.integers(1, 255))
 def test_any_change_of_any_byte_is_refused(position, change):
-    token = batch.seal(KEY, ENTRY)
+    token = batch.encrypt_token(KEY, ENTRY)
     raw = bytearray(base64.urlsafe_b64decode(token[4:] + "=" * (-len(token[4:]) % 4)))
     raw[position % len(raw)] ^= change
     forged = "hvb." + base64.urlsafe_b64encode(bytes(raw)).rstrip(b"=").decode()
-    assert batch.unseal(KEY, forged, "k") is None
+    assert batch.decrypt_token(KEY, forged, "k") is None
 
 
 @given(st.text(max_size=200))
 def test_no_text_passes_or_fails_otherwise_than_by_being_refused(text):
-    assert batch.unseal(KEY, "hvb." + text, "k") is None
+    assert batch.decrypt_token(KEY, "hvb." + text, "k") is None
 
 
 def test_a_token_of_another_cluster_is_refused():
-    assert batch.unseal(b"\x01" * 32, batch.seal(KEY, ENTRY), "k") is None
+    assert batch.decrypt_token(b"\x01" * 32, batch.encrypt_token(KEY, ENTRY), "k") is None
 
 
 @pytest.mark.parametrize("cut", [1, 5, 20, 60])
 def test_a_cut_token_is_refused(cut):
-    assert batch.unseal(KEY, batch.seal(KEY, ENTRY)[:-cut], "k") is None
+    assert batch.decrypt_token(KEY, batch.encrypt_token(KEY, ENTRY)[:-cut], "k") is None
 
 
 def test_one_that_could_not_be_sent_is_not_made():
     from msgspec.structs import replace
 
     with pytest.raises(BadRequest):
-        batch.seal(KEY, replace(ENTRY, meta={"x": "y" * 10_000}))
+        batch.encrypt_token(KEY, replace(ENTRY, meta={"x": "y" * 10_000}))
 
 
 async def test_the_store_makes_and_reads_them_without_writing(harness):

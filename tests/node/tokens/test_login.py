@@ -4,18 +4,18 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens import responses
-from strongroom_node.tokens.login import Place, draft, kind_of_token
-from strongroom_node.tokens.ttl import Limits
+from strongroom_node.tokens.login import LoginContext, draft_login_token, get_token_type
+from strongroom_node.tokens.ttl import TTLLimits
 
-LIMITS = Limits(100.0, 1000.0)
+LIMITS = TTLLimits(100.0, 1000.0)
 
 
 async def log_in(harness, login, *identity_policies, kind="default-service"):
     """The answer's `auth` and its warnings."""
-    place = Place("auth/userpass/login/ann", kind, LIMITS)
-    decided = draft(login, "e1", identity_policies, place, harness.clock())
+    place = LoginContext("auth/userpass/login/ann", kind, LIMITS)
+    decided = draft_login_token(login, "e1", identity_policies, place, harness.clock())
     token, entry = await harness.tokens.create(decided.entry)
-    return responses.auth(entry, token, identity_policies), decided.warnings
+    return responses.build_auth(entry, token, identity_policies), decided.warnings
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ async def log_in(harness, login, *identity_policies, kind="default-service"):
     ],
 )
 def test_types(wished, of_mount, kind):
-    assert kind_of_token(wished, of_mount) == kind
+    assert get_token_type(wished, of_mount) == kind
 
 
 async def test_the_answer_describes_the_token(harness):

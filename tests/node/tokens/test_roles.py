@@ -3,18 +3,18 @@ import pytest
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.tokens.roles import ROLES, TokenRole, shown, updated
+from strongroom_node.tokens.roles import ROLES, TokenRole, describe_role, update_role
 
 
 def change(role, **fields):
-    return updated(role, Request(Operation.UPDATE, "auth/token/roles/r", fields=fields), 1000.0)
+    return update_role(role, Request(Operation.UPDATE, "auth/token/roles/r", fields=fields), 1000.0)
 
 
 NEW = TokenRole(name="r")
 
 
 def test_what_a_new_role_shows():
-    assert shown(NEW) == {
+    assert describe_role(NEW) == {
         "name": "r",
         "allowed_policies": [],
         "allowed_policies_glob": [],
@@ -37,7 +37,7 @@ def test_an_update_changes_what_it_names_only():
     role, warnings = change(NEW, allowed_policies=["B", "a"], orphan=True, token_period=60.0, token_num_uses=2)
     assert warnings == []
     role, _ = change(role, renewable=False, token_bound_cidrs=["10.0.0.1/8"])
-    data = shown(role)
+    data = describe_role(role)
     assert (data["allowed_policies"], data["orphan"], data["token_period"]) == (["a", "b"], True, 60)
     assert (data["renewable"], data["token_num_uses"], data["token_bound_cidrs"]) == (False, 2, ["10.0.0.1/8"])
     assert ROLES.decode(msgspec.msgpack.encode(role)) == role
@@ -45,7 +45,7 @@ def test_an_update_changes_what_it_names_only():
 
 def test_old_names_are_shown_while_they_are_in_use():
     role, _ = change(NEW, period=60.0, bound_cidrs=["1.2.3.4"])
-    data = shown(role)
+    data = describe_role(role)
     assert (data["period"], data["token_period"]) == (60, 60)
     assert data["bound_cidrs"] == data["token_bound_cidrs"] == ["1.2.3.4"]
     role, warnings = change(role, period=10.0, token_period=20.0)

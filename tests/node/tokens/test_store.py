@@ -5,7 +5,7 @@ import pytest
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.tokens.record import LAST_USE
-from strongroom_node.tokens.ttl import Grant
+from strongroom_node.tokens.ttl import GrantedTTL
 
 
 async def test_a_token_is_found_and_nothing_stored_tells_it(harness):
@@ -28,7 +28,7 @@ async def test_a_token_is_refused_at_the_moment_it_ends_whether_swept_or_not(har
     assert harness.tokens.lookup(token) is None
     assert harness.tokens.lookup_accessor(entry.accessor) is None
     assert harness.tokens.lookup_key(entry.key) is None
-    assert harness.tokens.stored(entry.key) is not None
+    assert harness.tokens.get_stored(entry.key) is not None
 
 
 async def test_an_accessor_leads_to_the_token_but_is_none(harness):
@@ -79,12 +79,12 @@ async def test_a_restored_cluster_with_another_salt_is_noticed(harness):
 
 async def test_of_two_last_uses_at_once_exactly_one_wins(harness):
     token, entry = await harness.token(num_uses=1)
-    results = await asyncio.gather(*(harness.tokens.use(entry) for _ in range(8)), return_exceptions=True)
+    results = await asyncio.gather(*(harness.tokens.consume_use(entry) for _ in range(8)), return_exceptions=True)
     winners = [result for result in results if not isinstance(result, Exception)]
     assert [winner.num_uses for winner in winners] == [LAST_USE]
     assert all(isinstance(result, PermissionDenied) for result in results if isinstance(result, Exception))
     assert harness.tokens.lookup(token) is None
-    await harness.tokens.used_up(winners[0])
+    await harness.tokens.revoke_after_last_use(winners[0])
     assert harness.records() == []
 
 
@@ -92,7 +92,7 @@ async def test_uses_are_counted_down_and_then_over(harness):
     token, _ = await harness.token(num_uses=3)
     left = []
     for _ in range(3):
-        left.append((await harness.tokens.use(harness.tokens.lookup(token))).num_uses)
+        left.append((await harness.tokens.consume_use(harness.tokens.lookup(token))).num_uses)
     assert left == [2, 1, LAST_USE]
     assert harness.tokens.lookup(token) is None
 
@@ -100,13 +100,13 @@ async def test_uses_are_counted_down_and_then_over(harness):
 async def test_a_last_use_that_a_crash_interrupted_is_swept(harness):
     await harness.tokens.create_root()
     _, entry = await harness.token(ttl=0.0, policies=("root",), num_uses=1)
-    await harness.tokens.use(entry)
+    await harness.tokens.consume_use(entry)
     harness.attach()
-    await harness.worker.sweep()
-    assert harness.tokens.stored(entry.key) is not None
+    await harness.worker.revoke_all_due()
+    assert harness.tokens.get_stored(entry.key) is not None
     harness.clock.pass_(301)
-    await harness.worker.sweep()
-    assert harness.tokens.stored(entry.key) is None
+    await harness.worker.revoke_all_due()
+    assert harness.tokens.get_stored(entry.key) is None
 
 
 async def test_a_revoked_parent_has_no_more_children(harness):
@@ -137,24 +137,24 @@ async def test_the_first_root_token_has_no_lease_and_cannot_be_renewed(harness):
     entry = harness.tokens.lookup(await harness.tokens.create_root())
     assert (entry.lease_id, entry.expire_time, entry.due) == ("", 0.0, 0.0)
     with pytest.raises(BadRequest, match="invalid lease ID"):
-        await harness.tokens.renew(entry, lambda _: Grant(1, 1))
+        await harness.tokens.renew(entry, lambda _: GrantedTTL(1, 1))
     leased = harness.tokens.lookup(await harness.tokens.create_root(token_id="root", leased=True))
     with pytest.raises(BadRequest, match="lease is not renewable"):
-        await harness.tokens.renew(leased, lambda _: Grant(1, 1))
+        await harness.tokens.renew(leased, lambda _: GrantedTTL(1, 1))
 
 
 async def test_renewing_moves_the_end_and_the_place_in_the_index(harness):
     token, entry = await harness.token(ttl=100)
     harness.clock.pass_(50)
-    renewed, _ = await harness.tokens.renew(entry, lambda _: Grant(200, harness.clock() + 200))
+    renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(200, harness.clock() + 200))
     assert harness.tokens.lookup(token) == renewed
     assert renewed.last_renewal == harness.clock()
-    assert [due.token for due in harness.index.page(10)] == [entry.key]
+    assert [due.token for due in harness.index.list_due(10)] == [entry.key]
     harness.clock.pass_(199)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.tokens.lookup(token) is not None
     harness.clock.pass_(1)
-    await harness.worker.sweep()
+    await harness.worker.revoke_all_due()
     assert harness.records() == []
 
 
@@ -162,12 +162,12 @@ async def test_renewing_what_ended_or_is_revoked_is_refused(harness):
     _, entry = await harness.token(ttl=10)
     harness.clock.pass_(10)
     with pytest.raises(BadRequest, match="lease expired"):
-        await harness.tokens.renew(entry, lambda _: Grant(1, harness.clock() + 1))
+        await harness.tokens.renew(entry, lambda _: GrantedTTL(1, harness.clock() + 1))
     _, other = await harness.token()
     await harness.tokens.revoke(other.key)
     with pytest.raises(BadRequest):
-        await harness.tokens.renew(other, lambda _: Grant(1, harness.clock() + 1))
-    assert harness.tokens.stored(other.key) is None
+        await harness.tokens.renew(other, lambda _: GrantedTTL(1, harness.clock() + 1))
+    assert harness.tokens.get_stored(other.key) is None
 
 
 async def test_accessors_are_listed_by_page_and_dead_tokens_left_out(harness):
@@ -176,7 +176,7 @@ async def test_accessors_are_listed_by_page_and_dead_tokens_left_out(harness):
     harness.clock.pass_(2)
     found, after = [], ""
     while True:
-        page, after = harness.tokens.accessors(after, 3)
+        page, after = harness.tokens.list_accessors(after, 3)
         found += page
         if not after:
             break

@@ -6,21 +6,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.tokens.ttl import Limits, Wish, grant, lesser, remaining, short
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_remaining, compute_ttl, min_positive, short
 
 HOUR = 3600
-LIMITS = Limits(768 * HOUR, 768 * HOUR)
+LIMITS = TTLLimits(768 * HOUR, 768 * HOUR)
 NOW = 1_700_000_000.25
 
 
 def test_the_callers_wish_goes_first_then_the_issuers_then_the_mounts():
-    assert grant(Wish(increment=60, ttl=120), LIMITS, NOW, NOW).ttl == 60
-    assert grant(Wish(ttl=120), LIMITS, NOW, NOW).ttl == 120
-    assert grant(Wish(), Limits(HOUR, 2 * HOUR), NOW, NOW).ttl == HOUR
+    assert compute_ttl(RequestedTTL(increment=60, ttl=120), LIMITS, NOW, NOW).ttl == 60
+    assert compute_ttl(RequestedTTL(ttl=120), LIMITS, NOW, NOW).ttl == 120
+    assert compute_ttl(RequestedTTL(), TTLLimits(HOUR, 2 * HOUR), NOW, NOW).ttl == HOUR
 
 
 def test_what_is_too_long_is_cut_with_a_warning():
-    granted = grant(Wish(ttl=10_000 * HOUR), LIMITS, NOW, NOW)
+    granted = compute_ttl(RequestedTTL(ttl=10_000 * HOUR), LIMITS, NOW, NOW)
     assert granted.ttl == 768 * HOUR
     assert granted.warnings == [
         'TTL of "10000h" exceeded the effective max_ttl of "768h"; TTL value is capped accordingly'
@@ -28,7 +28,7 @@ def test_what_is_too_long_is_cut_with_a_warning():
 
 
 def test_a_renewal_is_cut_at_what_is_left_since_the_beginning():
-    granted = grant(Wish(increment=HOUR, explicit_max_ttl=90 * 60), LIMITS, NOW, NOW + HOUR)
+    granted = compute_ttl(RequestedTTL(increment=HOUR, explicit_max_ttl=90 * 60), LIMITS, NOW, NOW + HOUR)
     assert granted.ttl == 30 * 60
     assert granted.expire_time == NOW + 90 * 60
     assert granted.warnings == ['TTL of "1h" exceeded the effective max_ttl of "30m"; TTL value is capped accordingly']
@@ -36,28 +36,28 @@ def test_a_renewal_is_cut_at_what_is_left_since_the_beginning():
 
 def test_past_the_limit_nothing_is_granted():
     with pytest.raises(BadRequest, match="past the max TTL, cannot renew"):
-        grant(Wish(explicit_max_ttl=60), LIMITS, NOW, NOW + 60)
+        compute_ttl(RequestedTTL(explicit_max_ttl=60), LIMITS, NOW, NOW + 60)
 
 
 def test_a_period_begins_anew_for_ever_and_takes_no_wish():
-    wish = Wish(increment=5 * HOUR, period=HOUR / 2)
-    assert grant(wish, LIMITS, NOW, NOW + 10_000 * HOUR).ttl == HOUR / 2
+    wish = RequestedTTL(increment=5 * HOUR, period=HOUR / 2)
+    assert compute_ttl(wish, LIMITS, NOW, NOW + 10_000 * HOUR).ttl == HOUR / 2
 
 
 def test_a_period_is_cut_by_the_maximum_and_ends_at_the_explicit_one():
-    granted = grant(Wish(period=10_000 * HOUR), LIMITS, NOW, NOW)
+    granted = compute_ttl(RequestedTTL(period=10_000 * HOUR), LIMITS, NOW, NOW)
     assert granted.warnings == [
         'period of "10000h" exceeded the effective max_ttl of "768h"; period value is capped accordingly'
     ]
-    granted = grant(Wish(period=HOUR / 2, explicit_max_ttl=HOUR), LIMITS, NOW, NOW + HOUR * 0.75)
+    granted = compute_ttl(RequestedTTL(period=HOUR / 2, explicit_max_ttl=HOUR), LIMITS, NOW, NOW + HOUR * 0.75)
     assert granted.ttl == HOUR / 4
     with pytest.raises(BadRequest):
-        grant(Wish(period=HOUR / 2, explicit_max_ttl=HOUR), LIMITS, NOW, NOW + HOUR)
+        compute_ttl(RequestedTTL(period=HOUR / 2, explicit_max_ttl=HOUR), LIMITS, NOW, NOW + HOUR)
 
 
 def test_a_maximum_of_nothing_is_an_error():
     with pytest.raises(BadRequest, match="max TTL must be greater than zero"):
-        grant(Wish(), Limits(0, 0), NOW, NOW)
+        compute_ttl(RequestedTTL(), TTLLimits(0, 0), NOW, NOW)
 
 
 lengths = st.one_of(st.just(0), st.integers(1, 20), st.integers(1, 5000))
@@ -79,13 +79,13 @@ fractions = st.integers(0, 999).map(lambda n: n / 1000)
 def test_as_the_slow_oracle(increment, ttl, period, max_ttl, explicit, default, maximum, age, of_start, of_now):
     start = 1_000_000 + of_start
     now = max(start, 1_000_000 + age + of_now)
-    wish = Wish(increment, ttl, period, max_ttl, explicit)
+    wish = RequestedTTL(increment, ttl, period, max_ttl, explicit)
     expected = oracle(increment, ttl, period, max_ttl, explicit, default, maximum, start, now)
     if expected is None:
         with pytest.raises(BadRequest):
-            grant(wish, Limits(default, maximum), start, now)
+            compute_ttl(wish, TTLLimits(default, maximum), start, now)
         return
-    granted = grant(wish, Limits(default, maximum), start, now)
+    granted = compute_ttl(wish, TTLLimits(default, maximum), start, now)
     assert (granted.ttl, len(granted.warnings)) == expected
     assert now < granted.expire_time <= now + granted.ttl
     if explicit:
@@ -127,12 +127,12 @@ def test_durations_are_short(seconds, text):
 
 
 def test_lesser_ignores_what_is_unset():
-    assert lesser(0, 5, 3) == 3
-    assert lesser(0, 0) == 0
-    assert lesser() == 0
+    assert min_positive(0, 5, 3) == 3
+    assert min_positive(0, 0) == 0
+    assert min_positive() == 0
 
 
 def test_remaining_is_whole_seconds_and_never_negative():
-    assert remaining(110.0, 100.2) == 10
-    assert remaining(100.0, 110.0) == 0
-    assert remaining(0.0, 110.0) == 0
+    assert compute_remaining(110.0, 100.2) == 10
+    assert compute_remaining(100.0, 110.0) == 0
+    assert compute_remaining(0.0, 110.0) == 0

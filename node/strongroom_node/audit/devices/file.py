@@ -15,16 +15,16 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from strongroom_node.audit import chain
-from strongroom_node.audit.options import prefix_of
+from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.files import open_subdirectory
 
 MODE: Final = 0o600
-STDOUT_SECONDS_MAX: Final = 2.0
+STDOUT_TIMEOUT_SECONDS: Final = 2.0
 """How long the reader of standard output may block a write."""
 
-LOCK_SECONDS_MAX: Final = 2.0
+LOCK_TIMEOUT_SECONDS: Final = 2.0
 _STDOUT: Final = 1
 _PATH_CHARACTERS_MAX: Final = 1024
 _TAIL_BYTES: Final = 1 << 20
@@ -35,12 +35,12 @@ _EXECUTABLE: Final = 0o111
 
 
 @dataclass(frozen=True, slots=True)
-class Folders:
+class AllowedDirectories:
     """The trusted, absolute directories below which audit files are allowed."""
 
     allowed: tuple[Path, ...] = ()
 
-    def place(self, text: str) -> tuple[Path, tuple[str, ...]]:
+    def split_path(self, text: str) -> tuple[Path, tuple[str, ...]]:
         """Split a path into its allowed directory and the remaining components, file name last. Raises BadRequest."""
         given = PurePosixPath(text)
         if len(text) > _PATH_CHARACTERS_MAX or not text.isprintable() or not given.is_absolute() or ".." in given.parts:
@@ -55,10 +55,10 @@ class Folders:
         )
 
 
-def make(options: Mapping[str, str], folders: Folders) -> Sink:
+def create_sink(options: Mapping[str, str], folders: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     path = options.get("file_path") or options.get("path", "")
-    prefix, mode = prefix_of(options), _parse_mode(options)
+    prefix, mode = parse_prefix(options), _parse_mode(options)
     match path:
         case "":
             raise BadRequest("file_path is required")
@@ -67,7 +67,7 @@ def make(options: Mapping[str, str], folders: Folders) -> Sink:
         case "stdout" | "/dev/stdout":  # opens no file, so the directory restriction still holds
             return StdoutSink(prefix)
         case _:
-            return FileSink(*folders.place(path), mode, prefix)
+            return FileSink(*folders.split_path(path), mode, prefix)
 
 
 def _parse_mode(options: Mapping[str, str]) -> int | None:
@@ -125,7 +125,7 @@ class FileSink:
                 self._append_lines(fresh)
         finally:
             fcntl.flock(self._file, fcntl.LOCK_UN)
-        record = chain.place(lines[-1])
+        record = chain.parse_chain_fields(lines[-1])
         if record is not None:
             self._newest[record.chain] = record.link.number
 
@@ -156,13 +156,13 @@ class FileSink:
     def _find_latest_numbers(self, file: int) -> dict[str, int]:
         size = os.fstat(file).st_size
         start = max(size - _TAIL_BYTES, 0)
-        places = (chain.place(line) for line in os.pread(file, size - start, start).split(b"\n"))
+        places = (chain.parse_chain_fields(line) for line in os.pread(file, size - start, start).split(b"\n"))
         return {record.chain: record.link.number for record in places if record is not None}
 
     def _skip_written_lines(self, lines: list[bytes]) -> list[bytes]:
         """Return the lines that the file does not have yet. They are ordered, so the first line usually decides."""
         for number, line in enumerate(lines):
-            record = chain.place(line)
+            record = chain.parse_chain_fields(line)
             if record is None or record.link.number > self._newest.get(record.chain, 0):
                 return lines[number:]
         return []
@@ -198,7 +198,7 @@ class StdoutSink:
         for line in lines[self._taken :]:
             self._rest = self._rest or self._prefix + line + b"\n"
             while self._rest:
-                if not poll.poll(STDOUT_SECONDS_MAX * 1000):
+                if not poll.poll(STDOUT_TIMEOUT_SECONDS * 1000):
                     raise SinkFailed("nobody reads standard output")
                 # A writable pipe accepts PIPE_BUF bytes atomically, so other writers cannot interleave within a chunk.
                 self._rest = self._rest[os.write(_STDOUT, self._rest[: select.PIPE_BUF]) :]
@@ -224,7 +224,7 @@ class DiscardSink:
 
 def _lock_file(file: int) -> None:
     """Lock the file against writes by other nodes. Raises SinkFailed on timeout."""
-    deadline = time.monotonic() + LOCK_SECONDS_MAX
+    deadline = time.monotonic() + LOCK_TIMEOUT_SECONDS
     while True:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

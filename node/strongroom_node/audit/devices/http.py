@@ -7,13 +7,13 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.options import prefix_of
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
-ANSWER_SECONDS: Final = 5.0
+RESPONSE_TIMEOUT_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
 """The largest body that collectors accept by default. A single record may exceed it."""
 
@@ -21,7 +21,7 @@ _TYPE: Final = "application/x-ndjson"
 _EMPTY: Final = frozenset({400, 411, 422})
 
 
-def make(options: Mapping[str, str], _folders: Folders) -> Sink:
+def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     uri = options.get("uri", "")
     try:
@@ -35,7 +35,7 @@ def make(options: Mapping[str, str], _folders: Folders) -> Sink:
         create_tls_context(options.get("ca_cert", ""))
     except ValueError as error:
         raise BadRequest(f'option "ca_cert": {error}') from None
-    return HTTPSink(uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), prefix_of(options))
+    return HTTPSink(uri, _parse_headers(options.get("headers", "")), options.get("ca_cert", ""), parse_prefix(options))
 
 
 def _parse_headers(text: str) -> dict[str, str]:
@@ -89,8 +89,8 @@ class HTTPSink:
     def _post_body(self, body: bytes) -> int:
         try:
             asking = send_request(
-                "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=ANSWER_SECONDS
+                "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=RESPONSE_TIMEOUT_SECONDS
             )
-            return asyncio.run_coroutine_threadsafe(asking, self._loop).result(ANSWER_SECONDS + 1).status
+            return asyncio.run_coroutine_threadsafe(asking, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebFailed, TimeoutError) as error:
             raise SinkFailed(str(error) or "no answer") from error

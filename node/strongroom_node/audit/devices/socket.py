@@ -12,15 +12,15 @@ from contextlib import suppress
 from typing import Any, ClassVar, Final
 
 from strongroom_cluster.tcp_ports import parse_port
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.options import prefix_of, seconds
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.options import parse_prefix, parse_seconds
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
-WRITE_SECONDS: Final = 2.0
+WRITE_TIMEOUT_SECONDS: Final = 2.0
 """Vault's default for `write_timeout`."""
 
-WRITE_SECONDS_MAX: Final = 30.0
+WRITE_TIMEOUT_SECONDS_MAX: Final = 30.0
 DATAGRAM_BYTES_MAX: Final = 65_000
 """The largest datagram that UDP and most local sockets support. Longer records are truncated."""
 
@@ -29,18 +29,18 @@ _POLL_SECONDS: Final = 0.002
 Address = tuple[str, int] | str
 
 
-def make(options: Mapping[str, str], _folders: Folders) -> Sink:
+def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     kind = options.get("socket_type") or "tcp"
     if kind not in {"tcp", "udp", "unix"}:
         raise BadRequest('option "socket_type" must be tcp, udp or unix')
-    address = address_of(options.get("address", ""), is_path=kind == "unix")
-    timeout = seconds(options, "write_timeout", WRITE_SECONDS, WRITE_SECONDS_MAX)
+    address = parse_address(options.get("address", ""), is_path=kind == "unix")
+    timeout = parse_seconds(options, "write_timeout", WRITE_TIMEOUT_SECONDS, WRITE_TIMEOUT_SECONDS_MAX)
     sink = DatagramSink if kind == "udp" else StreamSink
-    return sink(address, timeout, prefix_of(options).__add__)
+    return sink(address, timeout, parse_prefix(options).__add__)
 
 
-def address_of(text: str, *, is_path: bool) -> Address:
+def parse_address(text: str, *, is_path: bool) -> Address:
     """Parse an address into host and port, or the path of a Unix socket. Raises BadRequest."""
     if not text or not text.isprintable():
         raise BadRequest("address is required")
@@ -78,10 +78,10 @@ class _SocketSink(ABC):
         try:
             self.send(self._ensure_connected(), lines)
         except TimeoutError as error:
-            raise SinkFailed(f"{shown(self._address)}: the receiver takes nothing") from error
+            raise SinkFailed(f"{format_address(self._address)}: the receiver takes nothing") from error
         except OSError as error:
             self.close()
-            raise SinkFailed(f"{shown(self._address)}: {error}") from error
+            raise SinkFailed(f"{format_address(self._address)}: {error}") from error
         self.taken = 0
 
     @abstractmethod
@@ -178,6 +178,6 @@ def _connect_to_address(family: int, where: Any, kind: socket.SocketKind, timeou
     return made
 
 
-def shown(address: Address) -> str:
+def format_address(address: Address) -> str:
     """Format an address for messages."""
     return address if isinstance(address, str) else f"{address[0]}:{address[1]}"

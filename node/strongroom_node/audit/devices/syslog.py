@@ -7,13 +7,13 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.devices.socket import WRITE_SECONDS, DatagramSink, StreamSink
-from strongroom_node.audit.options import prefix_of
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.devices.socket import WRITE_TIMEOUT_SECONDS, DatagramSink, StreamSink
+from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
-DAEMON: Final = "/dev/log"
+DAEMON_SOCKET: Final = "/dev/log"
 TAG_CHARACTERS_MAX: Final = 32
 
 FACILITIES: Final = {
@@ -28,14 +28,14 @@ FACILITIES: Final = {
 _INFO: Final = 6
 
 
-def make(options: Mapping[str, str], _folders: Folders) -> Sink:
+def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sink:
     """Create the sink from the device's options. Raises BadRequest."""
     facility, tag = (options.get("facility") or "AUTH").upper(), options.get("tag") or "vault"
     if facility not in FACILITIES:
         raise BadRequest(f'invalid syslog facility: "{facility[:40]}"')
     if len(tag) > TAG_CHARACTERS_MAX or not tag.isascii() or not tag.replace("-", "").replace("_", "").isalnum():
         raise BadRequest('option "tag" must consist of letters, digits, dashes and underscores')
-    return SyslogSink(partial(_frame_message, FACILITIES[facility] * 8 + _INFO, tag, prefix_of(options)))
+    return SyslogSink(partial(_frame_message, FACILITIES[facility] * 8 + _INFO, tag, parse_prefix(options)))
 
 
 def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:
@@ -45,7 +45,7 @@ def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes
 
 
 class SyslogSink:
-    """A sink for the local syslog daemon at `DAEMON`, which is usually a datagram socket but may be a stream."""
+    """A sink for the local syslog daemon at `DAEMON_SOCKET`, which is usually a datagram socket but may be a stream."""
 
     def __init__(self, framed: Callable[[bytes], bytes]) -> None:
         self._framed = framed
@@ -72,13 +72,13 @@ class SyslogSink:
 
     def _ensure_open(self) -> Sink:
         if self._sink is None:
-            sink: Sink = DatagramSink(DAEMON, WRITE_SECONDS, self._framed)
+            sink: Sink = DatagramSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._framed)
             try:
                 sink.open()
             except OSError as error:
                 if not _is_wrong_socket_type(error):
                     raise
-                sink = StreamSink(DAEMON, WRITE_SECONDS, self._framed)
+                sink = StreamSink(DAEMON_SOCKET, WRITE_TIMEOUT_SECONDS, self._framed)
                 sink.open()
             self._sink = sink
         return self._sink

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from typing import IO, Any, Final
 
-from strongroom_node.audit.chain import verify
+from strongroom_node.audit.chain import verify_lines
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
@@ -62,7 +62,7 @@ def _verify_log(context: Context) -> int:
 
     lines = _Lines(context)
     prefix = context.flags.get_string("prefix").encode()
-    report = verify(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
+    report = verify_lines(lines, known_of, prefix, is_archive=context.flags.get_bool("archive"))
     faults = [lines.format_location(fault.line) + fault.what for fault in report.faults]
     rows = [
         {

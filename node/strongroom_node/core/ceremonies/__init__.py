@@ -1,6 +1,6 @@
 """Init, unseal, rekey, root token generation and rotation: how a cluster's keys are created, used and replaced."""
 
-from strongroom_node.core.ceremonies.root_key_store import NodeFacts
-from strongroom_node.core.ceremonies.seal_manager import Keeper
+from strongroom_node.core.ceremonies.root_key_store import NodeInfo
+from strongroom_node.core.ceremonies.seal_manager import SealManager
 
-__all__ = ["Keeper", "NodeFacts"]
+__all__ = ["NodeInfo", "SealManager"]

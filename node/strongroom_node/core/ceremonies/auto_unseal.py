@@ -13,47 +13,47 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_node.core.background import Background
-from strongroom_node.core.ceremonies.root_key_store import Custody
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
-FIRST_SECONDS_MAX: Final = 5.0
+FIRST_ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 """How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
 
 _RETRY_SECONDS_FIRST: Final = 1.0
 _RETRY_SECONDS_MAX: Final = 30.0
 """The backoff limit for an unreachable seal: about as often as an operator would check."""
 
-_LOOK_SECONDS: Final = 10.0
+_POLL_INTERVAL_SECONDS: Final = 10.0
 """How often to check whether another node has completed a pending seal migration."""
 
-Pause = Callable[[float], Awaitable[None]]
+Sleep = Callable[[float], Awaitable[None]]
 
 log = structlog.get_logger("core")
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class AutoUnsealFailure:
     """Why auto-unseal has not succeeded yet. Times come from the injected clock."""
 
     reason: str
     since: float
     next_attempt: float
 
-    def shown(self, now: float) -> dict[str, Any]:
+    def build_status_fields(self, now: float) -> dict[str, Any]:
         """Return the fields for the seal status, which is unauthenticated."""
         return {"reason": self.reason, "retry_seconds": max(math.ceil(self.next_attempt - now), 0)}
 
 
-class Opening:
+class AutoUnsealer:
     """Retries auto-unseal until the barrier is unsealed, either by an attempt or by operators."""
 
     def __init__(
         self,
-        custody: Custody,
+        custody: RootKeyStore,
         open_barrier: Callable[[bytes], Awaitable[None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -61,15 +61,15 @@ class Opening:
 
         `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_over` is set.
         """
-        self.trouble: Trouble | None = None
+        self.trouble: AutoUnsealFailure | None = None
         self.is_over = False
         self._custody = custody
         self._open_barrier = open_barrier
         self._clock = clock
-        self._background = Background()
+        self._background = LoopSupervisor()
         self._told_pending: bool | None = None
 
-    async def start(self, pause: Pause = asyncio.sleep) -> None:
+    async def start(self, pause: Sleep = asyncio.sleep) -> None:
         """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
 
         Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
@@ -78,7 +78,7 @@ class Opening:
         await self._background.stop()
         self.is_over = False
         try:
-            async with asyncio.timeout(FIRST_SECONDS_MAX):
+            async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
                 is_done = await self._attempt_unseal()
         except (UnwrapFailed, RequestError) as error:
             raise UnwrapFailed(f'seal "{self._custody.seal.kind}" does not open this store: {error}') from error
@@ -91,30 +91,30 @@ class Opening:
                 return
         self._background.start("opening", lambda: self._retry_unseal(pause))
 
-    def end(self) -> None:
+    def mark_unsealed(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
         self.is_over = True
         self.trouble = None
 
     async def stop(self) -> None:
         """Stop retrying."""
-        self.end()
+        self.mark_unsealed()
         await self._background.stop()
 
     async def _attempt_unseal(self) -> bool:
         """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
         custody = self._custody
-        custody.check_kind()
+        custody.check_seal_type()
         if not custody.is_initialized or not custody.barrier.is_sealed:
             return True
-        guard = await custody.find_guard()
+        guard = await custody.resolve_active_seal()
         self._log_migration_state(guard)
         if guard is not custody.seal:
             return False
         if not custody.seal.stores_keys:
             return True
         # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
-        await self._open_barrier(await custody.open_root())
+        await self._open_barrier(await custody.unwrap_root_key())
         return True
 
     def _log_migration_state(self, guard: Seal) -> None:
@@ -128,15 +128,15 @@ class Opening:
         elif custody.old_seal is not None:
             log.info("seal migration is done, the disabled seal can be taken away", disabled=custody.old_seal.kind)
 
-    async def _retry_unseal(self, pause: Pause) -> None:
+    async def _retry_unseal(self, pause: Sleep) -> None:
         wait = _RETRY_SECONDS_FIRST
         while True:
-            await pause(_LOOK_SECONDS if self.trouble is None else wait)
+            await pause(_POLL_INTERVAL_SECONDS if self.trouble is None else wait)
             if self.is_over:
                 return
             try:
                 if await self._attempt_unseal():
-                    self.end()
+                    self.mark_unsealed()
                     return
                 self.trouble, wait = None, _RETRY_SECONDS_FIRST
             except (StorageError, RequestError) as error:
@@ -146,7 +146,7 @@ class Opening:
     def _record_failure(self, error: Exception, wait: float) -> None:
         now = self._clock()
         since = now if self.trouble is None else self.trouble.since
-        self.trouble = Trouble(str(error), since, now + wait)
+        self.trouble = AutoUnsealFailure(str(error), since, now + wait)
         seal = self._custody.seal
         fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": wait}
         if isinstance(error, SealUnavailable):

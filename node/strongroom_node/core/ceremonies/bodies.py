@@ -54,7 +54,7 @@ class ShareBody(msgspec.Struct):
         return "<ShareBody>"
 
 
-class RootBody(msgspec.Struct):
+class GenerateRootBody(msgspec.Struct):
     """The body of `sys/generate-root/attempt`."""
 
     otp: str = ""
@@ -84,7 +84,7 @@ class JoinBody(msgspec.Struct):
         return "<JoinBody>"
 
 
-def read_body(kind: type[B], body: object) -> B:
+def parse_body(kind: type[B], body: object) -> B:
     """Convert `body` to `kind`. Unknown fields are ignored, and names are case-insensitive. Raises BadRequest."""
     if body is None:
         body = {}

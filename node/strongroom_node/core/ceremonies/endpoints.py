@@ -7,18 +7,25 @@ token.
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.core.ceremonies.bodies import InitBody, RekeyBody, RootBody, ShareBody, UnsealBody, read_body
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.bodies import (
+    GenerateRootBody,
+    InitBody,
+    RekeyBody,
+    ShareBody,
+    UnsealBody,
+    parse_body,
+)
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.rekey import Rekey
-from strongroom_node.core.ceremonies.seal_manager import Keeper
+from strongroom_node.core.ceremonies.seal_manager import SealManager
 from strongroom_node.sdk.errors import BadRequest, Sealed, UnsupportedOperation
 from strongroom_storage.seal.shares import decode_share
 
-Answer = dict[str, Any] | None
+CeremonyResponse = dict[str, Any] | None
 """A JSON object, or None for an empty response (204)."""
 
 
-class Asked(NamedTuple):
+class CeremonyRequest(NamedTuple):
     """A ceremony request: its method, its body, and whether the caller's token authorizes it."""
 
     method: str
@@ -30,7 +37,7 @@ class Asked(NamedTuple):
         return f"<Asked {self.method}>"
 
 
-class MethodRefused(UnsupportedOperation):
+class UnsupportedMethod(UnsupportedOperation):
     """The path does not support this method. The error list is empty, as in Vault."""
 
     def __init__(self, *verbs: str) -> None:
@@ -38,7 +45,9 @@ class MethodRefused(UnsupportedOperation):
         self.messages = ()
 
 
-async def answer(keeper: Keeper, method: str, path: str, body: object = None, *, is_entitled: bool = False) -> Answer:
+async def handle_ceremony_request(
+    keeper: SealManager, method: str, path: str, body: object = None, *, is_entitled: bool = False
+) -> CeremonyResponse:
     """Handle a request. `path` is below `/v1/` and in PATHS, `method` is uppercase, and `body` is decoded JSON.
 
     Raises RequestError. No token is required, because an operator who generates a root token may have none. Anyone can
@@ -47,83 +56,85 @@ async def answer(keeper: Keeper, method: str, path: str, body: object = None, *,
     """
     if path not in LOCAL_PATHS and keeper.is_sealed:
         raise Sealed
-    return await _HANDLERS[path](keeper, Asked("POST" if method == "PUT" else method, body, is_entitled))
+    return await _HANDLERS[path](keeper, CeremonyRequest("POST" if method == "PUT" else method, body, is_entitled))
 
 
-async def _handle_init(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_init(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
     match asked.method:
         case "GET":
             return {"initialized": keeper.is_initialized}
         case "POST":
-            return await keeper.init(read_body(InitBody, asked.body))
-    raise MethodRefused("GET", "POST", "PUT")
+            return await keeper.initialize(parse_body(InitBody, asked.body))
+    raise UnsupportedMethod("GET", "POST", "PUT")
 
 
-async def _handle_unseal(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_unseal(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
     if asked.method != "POST":
-        raise MethodRefused("POST", "PUT")
-    return await keeper.unseal(read_body(UnsealBody, asked.body))
+        raise UnsupportedMethod("POST", "PUT")
+    return await keeper.unseal(parse_body(UnsealBody, asked.body))
 
 
-async def _handle_seal_status(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_seal_status(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
     if asked.method != "GET":
-        raise MethodRefused("GET")
-    return keeper.seal_status()
+        raise UnsupportedMethod("GET")
+    return keeper.get_seal_status()
 
 
-async def _handle_rekey_init(rekey: Rekey, asked: Asked) -> Answer:
+async def _handle_rekey_init(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
     match asked.method:
         case "GET":
-            return rekey.status()
+            return rekey.get_status()
         case "POST":
-            return await rekey.start(read_body(RekeyBody, asked.body), is_entitled=asked.is_entitled)
+            return await rekey.start(parse_body(RekeyBody, asked.body), is_entitled=asked.is_entitled)
         case "DELETE":
             await rekey.cancel(is_entitled=asked.is_entitled)
             return None
-    raise MethodRefused("GET", "POST", "PUT", "DELETE")
+    raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_rekey_update(rekey: Rekey, asked: Asked) -> Answer:
-    return await rekey.update(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_rekey_update(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
+    return await rekey.submit_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
 
 
-async def _handle_rekey_verify(rekey: Rekey, asked: Asked) -> Answer:
+async def _handle_rekey_verify(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
     match asked.method:
         case "GET":
-            return rekey.verification()
+            return rekey.get_verification_status()
         case "POST":
-            return await rekey.verify(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+            return await rekey.submit_verification_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
         case "DELETE":
             return await rekey.restart_verification(is_entitled=asked.is_entitled)
-    raise MethodRefused("GET", "POST", "PUT", "DELETE")
+    raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_attempt(keeper: Keeper, asked: Asked) -> Answer:
+async def _handle_root_attempt(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
     match asked.method:
         case "GET":
-            return keeper.generate_root.status()
+            return keeper.generate_root.get_status()
         case "POST":
-            return await keeper.generate_root.start(read_body(RootBody, asked.body), is_entitled=asked.is_entitled)
+            return await keeper.generate_root.start(
+                parse_body(GenerateRootBody, asked.body), is_entitled=asked.is_entitled
+            )
         case "DELETE":
             await keeper.generate_root.cancel(is_entitled=asked.is_entitled)
             return None
-    raise MethodRefused("GET", "POST", "PUT", "DELETE")
+    raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_update(keeper: Keeper, asked: Asked) -> Answer:
-    return await keeper.generate_root.update(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_root_update(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
+    return await keeper.generate_root.submit_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
 
 
 def _parse_share(body: object) -> tuple[bytes, str]:
-    given = read_body(ShareBody, body)
+    given = parse_body(ShareBody, body)
     if not given.key:
         raise BadRequest("'key' must be specified in request body as JSON")
-    with refusals():
+    with translate_errors():
         return decode_share(given.key), given.nonce
 
 
-Handler = Callable[[Keeper, Asked], Awaitable[Answer]]
-RekeyHandler = Callable[[Rekey, Asked], Awaitable[Answer]]
+Handler = Callable[[SealManager, CeremonyRequest], Awaitable[CeremonyResponse]]
+RekeyHandler = Callable[[Rekey, CeremonyRequest], Awaitable[CeremonyResponse]]
 
 
 def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
@@ -131,7 +142,7 @@ def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
 
 
 def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:
-    async def handle(keeper: Keeper, asked: Asked) -> Answer:
+    async def handle(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
         if not keeper.has_recovery_keys:
             raise BadRequest("recovery rekeying not supported")
         return await handler(keeper.rekey_recovery, asked)
@@ -154,7 +165,7 @@ _HANDLERS: Final[dict[str, Handler]] = {
 }
 
 PATHS: Final = frozenset(_HANDLERS)
-"""All paths that `answer` handles."""
+"""All paths that `handle_ceremony_request` handles."""
 
 LOCAL_PATHS: Final = frozenset({"sys/init", "sys/unseal", "sys/seal-status"})
 """The paths that a sealed node serves, and that are never forwarded to the active node."""

@@ -14,7 +14,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRef
 
 
 @contextmanager
-def refusals(prefix: str = "") -> Iterator[None]:
+def translate_errors(prefix: str = "") -> Iterator[None]:
     """Translate the storage layer's errors, adding `prefix` to those caused by key shares.
 
     Wrong shares and wrong share counts are client errors and return 400, even where Vault returns 500.

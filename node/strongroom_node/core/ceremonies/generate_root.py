@@ -4,11 +4,11 @@ import base64
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from strongroom_node.core.ceremonies.bodies import RootBody
-from strongroom_node.core.ceremonies.errors import refusals
-from strongroom_node.core.ceremonies.pgp import read_recipient
-from strongroom_node.core.ceremonies.rekey import require_entitled, require_replaceable
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, Custody
+from strongroom_node.core.ceremonies.bodies import GenerateRootBody
+from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.core.ceremonies.pgp import parse_recipient
+from strongroom_node.core.ceremonies.rekey import require_cancel_permission, require_replaceable
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 from strongroom_storage.seal.errors import CeremonyRejected, SealError
@@ -24,7 +24,7 @@ class GenerateRoot:
 
     def __init__(
         self,
-        custody: Custody,
+        custody: RootKeyStore,
         make_token: Callable[[], Awaitable[str]],
         discard_token: Callable[[str], Awaitable[None]],
     ) -> None:
@@ -33,13 +33,13 @@ class GenerateRoot:
         self._discard_token = discard_token
         self._attempt: RootGeneration | None = None
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Drop the attempt and wipe its shares."""
         if self._attempt is not None:
             self._attempt.forget()
             self._attempt = None
 
-    def status(self, otp: str = "") -> dict[str, Any]:
+    def get_status(self, otp: str = "") -> dict[str, Any]:
         """Return the attempt's progress. Only `start` passes `otp`, so it is revealed once. Raises Sealed."""
         self._require_unsealed()
         attempt = self._attempt
@@ -47,7 +47,7 @@ class GenerateRoot:
             "nonce": "" if attempt is None else attempt.nonce,
             "started": attempt is not None,
             "progress": 0 if attempt is None else len(attempt.given),
-            "required": self._custody.authority().threshold,
+            "required": self._custody.read_share_plan().threshold,
             "complete": False,
             "encoded_token": "",
             "encoded_root_token": "",
@@ -56,7 +56,7 @@ class GenerateRoot:
             "otp_length": TOKEN_CHARACTERS,
         }
 
-    async def start(self, body: RootBody, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def start(self, body: GenerateRootBody, *, is_entitled: bool = False) -> dict[str, Any]:
         """Start an attempt. Without an OTP or a PGP key, generate an OTP and return it in this response only.
 
         Raises BadRequest. An authorized caller (`is_entitled`) may replace an attempt that was started without a token.
@@ -69,59 +69,61 @@ class GenerateRoot:
             if len(otp.encode(errors="replace")) != TOKEN_CHARACTERS:
                 raise BadRequest("OTP string is wrong length")
         else:
-            with refusals("error parsing PGP key: "):
-                fingerprint = read_recipient(body.pgp_key).fingerprint
+            with translate_errors("error parsing PGP key: "):
+                fingerprint = parse_recipient(body.pgp_key).fingerprint
         pgp_key = "" if otp else body.pgp_key
         attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_entitled)
-        await self._custody.alone(lambda: self._begin(attempt))
-        return self.status(made)
+        await self._custody.run_exclusive(lambda: self._start_attempt(attempt))
+        return self.get_status(made)
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._custody.alone(lambda: self._cancel_attempt(is_entitled=is_entitled))
+        await self._custody.run_exclusive(lambda: self._cancel_attempt(is_entitled=is_entitled))
 
-    async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
 
         After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
         are kept if they are fewer than the threshold.
         """
-        return await self._custody.alone(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
-    async def _begin(self, attempt: RootGeneration) -> None:
+    async def _start_attempt(self, attempt: RootGeneration) -> None:
         self._require_unsealed()
         require_replaceable(self._attempt, "root generation", is_entitled=attempt.is_guarded)
-        self.forget()
+        self.reset()
         self._attempt = attempt
 
     async def _cancel_attempt(self, *, is_entitled: bool) -> None:
-        require_entitled(self._attempt, is_entitled=is_entitled)  # under the lock, as the attempt may have changed
-        self.forget()
+        require_cancel_permission(
+            self._attempt, is_entitled=is_entitled
+        )  # under the lock, as the attempt may have changed
+        self.reset()
 
     async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
         self._require_unsealed()
-        with refusals():
+        with translate_errors():
             check_share(share)
             attempt = self._attempt
             if attempt is None:
                 raise CeremonyRejected("no root generation in progress")
-            authority = self._custody.authority()
+            authority = self._custody.read_share_plan()
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
         if shares is None:
             return self._build_response(attempt, len(attempt.given), "")
-        with refusals("failed to compute root key: "):
+        with translate_errors("failed to compute root key: "):
             key = combine_shares(shares, authority.threshold)
-        with refusals("root generation aborted: "):
+        with translate_errors("root generation aborted: "):
             await self._custody.authenticate_offline(key)
         answer = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
-        self.forget()
+        self.reset()
         return answer
 
     def _build_response(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
-        required = self._custody.authority().threshold
+        required = self._custody.read_share_plan().threshold
         return {
             "nonce": attempt.nonce,
             "started": True,
@@ -139,14 +141,14 @@ class GenerateRoot:
         """Create and encode a root token. If encoding fails, revoke the token so that none is left untracked."""
         token = await self._make_token()
         try:
-            with refusals():
+            with translate_errors():
                 if attempt.otp:
                     return base64.b64encode(mask_token(token, attempt.otp)).decode().rstrip("=")
-                return base64.b64encode(read_recipient(attempt.pgp_key).encrypt(token.encode())).decode()
+                return base64.b64encode(parse_recipient(attempt.pgp_key).encrypt(token.encode())).decode()
         except (BadRequest, SealError, RuntimeError):
             await self._discard_token(token)
             raise
 
     def _require_unsealed(self) -> None:
-        with refusals():
+        with translate_errors():
             self._custody.barrier.require_unsealed()

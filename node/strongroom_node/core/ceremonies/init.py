@@ -8,9 +8,9 @@ from typing import Any, Final
 from msgspec import structs
 
 from strongroom_node.core.ceremonies.bodies import InitBody
-from strongroom_node.core.ceremonies.errors import refusals
-from strongroom_node.core.ceremonies.pgp import Recipient, encrypt_shares, read_recipient, read_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, Custody
+from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.core.ceremonies.pgp import PGPRecipient, encrypt_shares, parse_recipient, parse_recipients
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import SharePlan, split_key
 
@@ -36,12 +36,12 @@ _START_OVER: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class InitOrder:
+class InitRequest:
     """A validated init request. `plan` applies to the unseal key or, with auto-unseal, to the recovery key."""
 
     plan: SharePlan
-    recipients: tuple[Recipient, ...] = ()
-    root_recipient: Recipient | None = None
+    recipients: tuple[PGPRecipient, ...] = ()
+    root_recipient: PGPRecipient | None = None
     warnings: tuple[str, ...] = ()
 
 
@@ -55,9 +55,9 @@ class InitKeys:
 
     def build_response(self, root_token: str, warnings: Sequence[str]) -> dict[str, Any]:
         """Build the response in Vault's shape. Recovery keys and warnings are omitted when there are none."""
-        response = key_fields("keys", () if self.is_recovery else self.shares)
+        response = build_key_fields("keys", () if self.is_recovery else self.shares)
         if self.is_recovery and self.shares:
-            response |= key_fields("recovery_keys", self.shares)
+            response |= build_key_fields("recovery_keys", self.shares)
         response["root_token"] = root_token
         if warnings:
             response["warnings"] = list(warnings)
@@ -69,7 +69,7 @@ class InitKeys:
         return _NO_ROOT_TOKEN.format(cause=cause, advice=advice if self.shares else _START_OVER)
 
 
-async def check_init(body: InitBody, custody: Custody) -> InitOrder:
+async def validate_init(body: InitBody, custody: RootKeyStore) -> InitRequest:
     """Validate a request. Raises BadRequest with Vault's messages, in Vault's order."""
     seal = custody.seal
     if seal.stores_keys:
@@ -85,8 +85,8 @@ async def check_init(body: InitBody, custody: Custody) -> InitOrder:
         order = await _validate_plan("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
     if not body.root_token_pgp_key:
         return order
-    with refusals():
-        return replace(order, root_recipient=read_recipient(body.root_token_pgp_key))
+    with translate_errors():
+        return replace(order, root_recipient=parse_recipient(body.root_token_pgp_key))
 
 
 def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[str, ...]]:
@@ -108,31 +108,31 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
     return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(given)),)
 
 
-async def make_keys(order: InitOrder, custody: Custody) -> InitKeys:
+async def generate_keys(order: InitRequest, custody: RootKeyStore) -> InitKeys:
     """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
     Everything that can fail happens before the commit: a store whose shares were never returned would be lost.
     """
-    root_key = custody.new_key()
-    held_key = custody.new_key()
+    root_key = custody.generate_key()
+    held_key = custody.generate_key()
     has_shares = order.plan != NO_PLAN
     shares = split_key(held_key, order.plan, custody.entropy) if has_shares else []
     given = await encrypt_shares(shares, order.recipients)
     kind = custody.seal.kind
-    with refusals():
+    with translate_errors():
         if custody.seal.stores_keys:
-            records = await custody.wrapped_root(root_key, None)
-            records[SEAL_CONFIG_PATH] = custody.config_record(SharePlan(1, 1), kind)
+            records = await custody.build_root_records(root_key, None)
+            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(SharePlan(1, 1), kind)
             if has_shares:
-                records |= await custody.wrap_recovery(custody.seal, held_key, order.plan, root_key)
+                records |= await custody.build_recovery_records(custody.seal, held_key, order.plan, root_key)
         else:
-            records = await custody.wrapped_root(root_key, held_key)
-            records[SEAL_CONFIG_PATH] = custody.config_record(order.plan, kind)
+            records = await custody.build_root_records(root_key, held_key)
+            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(order.plan, kind)
         await custody.barrier.keyring.initialize(root_key, records)
     return InitKeys(root_key, tuple(given), custody.seal.stores_keys)
 
 
-def key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
+def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     """Return the shares in hex and in base64, under Vault's two field names."""
     return {
         name: [share.hex() for share in shares],
@@ -140,8 +140,8 @@ def key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     }
 
 
-async def _validate_plan(what: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitOrder:
-    with refusals(f"invalid {what} configuration: "):
+async def _validate_plan(what: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitRequest:
+    with translate_errors(f"invalid {what} configuration: "):
         if what != "recovery" or plan != NO_PLAN or pgp_keys:
             plan.check()
-        return InitOrder(plan, await read_recipients(pgp_keys, plan.shares))
+        return InitRequest(plan, await parse_recipients(pgp_keys, plan.shares))

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 
 import structlog
 
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.root_key_store import (
     ROOT_KEY_PATH,
-    Custody,
+    RootKeyStore,
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import NotActive
@@ -21,10 +21,10 @@ from strongroom_storage.errors import NotActive
 log = structlog.get_logger("core")
 
 
-class Migration:
+class SealMigration:
     """The migration in progress on this node. It holds no secrets: prepared records are already wrapped."""
 
-    def __init__(self, custody: Custody) -> None:
+    def __init__(self, custody: RootKeyStore) -> None:
         self._custody = custody
         self._records: Mapping[str, bytes | None] | None = None
         self._replaces: bytes | None = None
@@ -32,13 +32,13 @@ class Migration:
     @property
     def is_pending(self) -> bool:
         """Return whether the stored keys are still wrapped by a seal other than the configured one."""
-        return self._custody.guard is not self._custody.seal
+        return self._custody.active_seal is not self._custody.seal
 
-    async def admit(self, *, migrate: bool) -> bool:
+    async def check_share(self, *, migrate: bool) -> bool:
         """Return whether a share counts toward a migration. Raises Vault's BadRequest if `migrate` is wrong."""
-        with refusals():
-            self._custody.check_kind()
-            await self._custody.find_guard()
+        with translate_errors():
+            self._custody.check_seal_type()
+            await self._custody.resolve_active_seal()
         if self.is_pending:
             if not migrate:
                 raise BadRequest("migrate option not provided and seal migration is pending")
@@ -53,7 +53,7 @@ class Migration:
         Raises Unavailable or BadRequest, in which case nothing has changed.
         """
         custody = self._custody
-        with refusals("the new seal cannot keep the keys: "):
+        with translate_errors("the new seal cannot keep the keys: "):
             records = await custody.build_seal_records(custody.seal, root_key, held_key)
         self._records, self._replaces = records, custody.barrier.get_plain(ROOT_KEY_PATH)
 
@@ -66,17 +66,17 @@ class Migration:
         if self._records is None:
             return
         if custody.barrier.get_plain(ROOT_KEY_PATH) != self._replaces:  # another node has migrated, or rekeyed
-            self.forget()
+            self.reset()
             return
-        before = custody.guard.kind
+        before = custody.active_seal.kind
         try:
             await custody.barrier.put_plain(self._records)
         except NotActive:
             log.info("seal migration is left to the active node")
             return
-        self.forget()
+        self.reset()
         log.info("seal migrated", before=before, after=custody.seal.kind)
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Drop the prepared records."""
         self._records = self._replaces = None

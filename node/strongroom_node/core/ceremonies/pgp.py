@@ -13,7 +13,7 @@ KEY_CHARACTERS_MAX: Final = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Recipient:
+class PGPRecipient:
     """A PGP recipient. The fingerprint is that of the primary key, in hexadecimal."""
 
     fingerprint: str
@@ -26,7 +26,7 @@ class Recipient:
         return bytes(pysequoia.encrypt(plaintext, recipients=[self._certificate], armor=False))
 
 
-def read_recipient(text: str) -> Recipient:
+def parse_recipient(text: str) -> PGPRecipient:
     """Parse a base64 public key. Raises SharePlanInvalid.
 
     It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
@@ -42,14 +42,14 @@ def read_recipient(text: str) -> Recipient:
         raise SharePlanInvalid("error decoding given PGP key: illegal base64 data") from None
     try:
         certificate = pysequoia.Cert.from_bytes(raw)
-        recipient = Recipient(str(certificate.fingerprint), certificate)
+        recipient = PGPRecipient(str(certificate.fingerprint), certificate)
         recipient.encrypt(b"")
     except (RuntimeError, ValueError, TypeError) as error:
         raise SharePlanInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
     return recipient
 
 
-async def read_recipients(keys: Sequence[str], shares: int) -> tuple[Recipient, ...]:
+async def parse_recipients(keys: Sequence[str], shares: int) -> tuple[PGPRecipient, ...]:
     """Parse one recipient per share, or none at all. Raises SharePlanInvalid.
 
     An unauthenticated client may send 255 keys, so this yields to other requests after each one.
@@ -58,12 +58,12 @@ async def read_recipients(keys: Sequence[str], shares: int) -> tuple[Recipient, 
         raise SharePlanInvalid("count mismatch between number of provided PGP keys and number of shares")
     people = []
     for key in keys:
-        people.append(read_recipient(key))
+        people.append(parse_recipient(key))
         await asyncio.sleep(0)
     return tuple(people)
 
 
-async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[Recipient]) -> list[bytes]:
+async def encrypt_shares(shares: Sequence[bytes], recipients: Sequence[PGPRecipient]) -> list[bytes]:
     """Encrypt each hex-encoded share to its recipient. Without recipients, return the shares unchanged."""
     if not recipients:
         return list(shares)

@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 from strongroom_node.core.ceremonies.bodies import RekeyBody
-from strongroom_node.core.ceremonies.errors import refusals
-from strongroom_node.core.ceremonies.init import key_fields
-from strongroom_node.core.ceremonies.pgp import encrypt_shares, read_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, Custody
+from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.core.ceremonies.init import build_key_fields
+from strongroom_node.core.ceremonies.pgp import encrypt_shares, parse_recipients
+from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
@@ -20,14 +20,14 @@ BACKUP_PREFIX: Final = "core/backup/"
 """PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
 
 
-Succeed = Callable[[bytes], Awaitable[Mapping[str, bytes | None]]]
+OnRootKeyChange = Callable[[bytes], Awaitable[Mapping[str, bytes | None]]]
 """Sends the next root key to the other members, and returns other records to replace in the same commit, by path.
 
 Raises Unavailable, in which case nothing is replaced.
 """
 
 
-async def nothing_more(_root_key: bytes) -> Mapping[str, bytes | None]:
+async def build_no_records(_root_key: bytes) -> Mapping[str, bytes | None]:
     """Return no extra records, for a root key on which nothing else depends."""
     return {}
 
@@ -38,20 +38,20 @@ class Rekey:
     `succeed` is called before a new root key takes effect.
     """
 
-    def __init__(self, custody: Custody, succeed: Succeed, *, is_recovery: bool) -> None:
+    def __init__(self, custody: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
         self._succeed = succeed
         self._custody = custody
         self._is_recovery = is_recovery
         self._progress: RekeyProgress | None = None
         self._backup = "recovery-keys" if is_recovery else "unseal-keys"
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Drop the rekey in progress and wipe its shares."""
         if self._progress is not None:
             self._progress.forget()
             self._progress = None
 
-    def status(self) -> dict[str, Any]:
+    def get_status(self) -> dict[str, Any]:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
         progress = self._progress
@@ -62,7 +62,7 @@ class Rekey:
             "t": order.plan.threshold,
             "n": order.plan.shares,
             "progress": 0 if progress is None else len(progress.given),
-            "required": self._custody.authority().threshold,
+            "required": self._custody.read_share_plan().threshold,
             "pgp_fingerprints": list(order.pgp_fingerprints) or None,
             "backup": order.has_backup,
             "verification_required": order.is_verified,
@@ -82,32 +82,36 @@ class Rekey:
         if body.pgp_keys and len(body.pgp_keys) != body.secret_shares:
             raise BadRequest("incorrect number of PGP keys for rekey")
         require_replaceable(self._progress, "rekey", is_entitled=is_entitled)
-        order = await self._order(body)
-        await self._custody.alone(lambda: self._begin(RekeyProgress(order, random_uuid(), is_guarded=is_entitled)))
-        return self.status()
+        order = await self._validate_request(body)
+        await self._custody.run_exclusive(
+            lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_entitled))
+        )
+        return self.get_status()
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._custody.alone(lambda: self._cancel_rekey(is_entitled=is_entitled))
+        await self._custody.run_exclusive(lambda: self._cancel_rekey(is_entitled=is_entitled))
 
-    async def update(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
 
         Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
         kept if they are fewer than the threshold.
         """
-        return await self._custody.alone(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
-    async def verify(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
+    async def submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one new share. The last one puts the new key into effect. A wrong set restarts the verification.
 
         The restart uses a new nonce, unless the rekey was started with a token: unauthenticated clients could otherwise
         keep changing the nonce.
         """
-        return await self._custody.alone(lambda: self._submit_verification_share(share, nonce, is_entitled=is_entitled))
+        return await self._custody.run_exclusive(
+            lambda: self._submit_verification_share(share, nonce, is_entitled=is_entitled)
+        )
 
-    def verification(self) -> dict[str, Any]:
+    def get_verification_status(self) -> dict[str, Any]:
         """Return the progress of the verification. Raises BadRequest if no rekey is in progress."""
         self._require_unsealed()
         progress = self._progress
@@ -124,12 +128,12 @@ class Rekey:
     async def restart_verification(self, *, is_entitled: bool = False) -> dict[str, Any]:
         """Discard the new shares submitted so far, and return the status with a new nonce. Raises like `cancel`."""
         self._require_unsealed()
-        await self._custody.alone(lambda: self._restart_verification(is_entitled=is_entitled))
-        return self.verification()
+        await self._custody.run_exclusive(lambda: self._restart_verification(is_entitled=is_entitled))
+        return self.get_verification_status()
 
-    def backup(self) -> dict[str, Any]:
+    def read_backup(self) -> dict[str, Any]:
         """Return the encrypted shares of the last rekey with a backup. Raises BadRequest if there are none."""
-        with refusals():
+        with translate_errors():
             record = self._custody.barrier.view(BACKUP_PREFIX).get(self._backup)
         if record is None:
             raise BadRequest("no backed-up keys found")
@@ -142,49 +146,51 @@ class Rekey:
 
     async def delete_backup(self) -> None:
         """Delete the encrypted shares, if there are any."""
-        with refusals():
+        with translate_errors():
             with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.delete(self._backup)
             await tx.commit()
 
-    async def _begin(self, progress: RekeyProgress) -> None:
+    async def _start_rekey(self, progress: RekeyProgress) -> None:
         self._require_unsealed()
         require_replaceable(self._progress, "rekey", is_entitled=progress.is_guarded)
-        self.forget()
+        self.reset()
         self._progress = progress
 
     async def _cancel_rekey(self, *, is_entitled: bool) -> None:
-        require_entitled(self._progress, is_entitled=is_entitled)  # under the lock, as the rekey may have changed
-        self.forget()
+        require_cancel_permission(
+            self._progress, is_entitled=is_entitled
+        )  # under the lock, as the rekey may have changed
+        self.reset()
 
     async def _restart_verification(self, *, is_entitled: bool) -> None:
-        require_entitled(self._progress, is_entitled=is_entitled)
+        require_cancel_permission(self._progress, is_entitled=is_entitled)
         if self._progress is not None:
             self._progress.restart_verification(random_uuid())
 
     async def _submit_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
         self._require_unsealed()
-        with refusals():
+        with translate_errors():
             check_share(share)
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
-            authority = self._custody.authority()
+            authority = self._custody.read_share_plan()
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
             shares = progress.offer(nonce, share, authority.threshold, word, is_vouched=is_entitled)
         if shares is None:
-            return self.status()
+            return self.get_status()
         await self._authenticate(shares, authority.threshold)
-        return await self._replace(progress)
+        return await self._generate_new_key(progress)
 
     async def _submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool) -> dict[str, Any]:
         self._require_unsealed()
-        with refusals():
+        with translate_errors():
             check_share(share)
             progress = self._require_started("rekey")
             shares = progress.offer_verification(nonce, share, is_vouched=is_entitled)
         if shares is None:
-            return self.verification()
+            return self.get_verification_status()
         try:
             key = combine_shares(shares, progress.order.plan.threshold)
         except ShareInvalid as error:
@@ -194,12 +200,12 @@ class Rekey:
             _reset_verification_nonce(progress)
             raise BadRequest("rekey verification failed; incorrect key shares supplied")
         await self._commit_new_key(key, progress.order.plan)
-        self.forget()
+        self.reset()
         return {"nonce": nonce, "complete": True}
 
-    async def _order(self, body: RekeyBody) -> RekeyParameters:
+    async def _validate_request(self, body: RekeyBody) -> RekeyParameters:
         plan = SharePlan(body.secret_shares, body.secret_threshold)
-        with refusals():
+        with translate_errors():
             if self._custody.seal.stores_keys and not self._is_recovery:
                 # the new root key goes only to the seal, so there are no shares
                 plan = SharePlan(1, 1)
@@ -212,36 +218,36 @@ class Rekey:
                         "requiring verification not supported when rekeying the barrier key with recovery keys"
                     )
         name = "recovery" if self._is_recovery else "rekey seal"
-        with refusals(f"invalid {name} configuration: "):
+        with translate_errors(f"invalid {name} configuration: "):
             plan.check()
-            recipients = await read_recipients(body.pgp_keys, plan.shares)
+            recipients = await parse_recipients(body.pgp_keys, plan.shares)
         fingerprints = tuple(person.fingerprint for person in recipients)
         return RekeyParameters(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
         """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
         custody = self._custody
-        with refusals(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
+        with translate_errors(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
             key = combine_shares(shares, threshold)
         failed = "recovery key verification failed" if custody.seal.stores_keys else "failed to read root key"
-        with refusals(f"{failed}: "):
+        with translate_errors(f"{failed}: "):
             await custody.authenticate(key)
 
-    async def _replace(self, progress: RekeyProgress) -> dict[str, Any]:
+    async def _generate_new_key(self, progress: RekeyProgress) -> dict[str, Any]:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
         custody, order = self._custody, progress.order
-        new_key = custody.new_key()
+        new_key = custody.generate_key()
         hands_out = self._is_recovery or not custody.seal.stores_keys
         shares = split_key(new_key, order.plan, custody.entropy) if hands_out else []
-        with refusals():
-            recipients = await read_recipients(order.pgp_keys, order.plan.shares)
+        with translate_errors():
+            recipients = await parse_recipients(order.pgp_keys, order.plan.shares)
             given = await encrypt_shares(shares, recipients)
         if order.has_backup:
             await self._store_backup(progress, given)
         answer = {
             "nonce": progress.nonce,
             "complete": True,
-            **key_fields("keys", given),
+            **build_key_fields("keys", given),
             "pgp_fingerprints": list(order.pgp_fingerprints) or None,
             "backup": order.has_backup,
             "verification_required": order.is_verified,
@@ -250,28 +256,30 @@ class Rekey:
             progress.await_verification(new_key, random_uuid())
             return answer | {"verification_nonce": progress.verification_nonce}
         await self._commit_new_key(new_key, order.plan)
-        self.forget()
+        self.reset()
         return answer
 
     async def _commit_new_key(self, new_key: bytes, plan: SharePlan) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
         custody = self._custody
-        if custody.guard is not custody.seal:  # the new keys would be wrapped by the wrong seal
+        if custody.active_seal is not custody.seal:  # the new keys would be wrapped by the wrong seal
             raise BadRequest("the active node is configured with another seal than the stored keys are under")
-        with refusals():
+        with translate_errors():
             if self._is_recovery:
-                records = await custody.wrap_recovery(custody.seal, new_key, plan, custody.barrier.keys.root_key())
+                records = await custody.build_recovery_records(
+                    custody.seal, new_key, plan, custody.barrier.keys.root_key()
+                )
                 await custody.barrier.put_plain(records)
                 return
-            root_key = custody.new_key()
-            records = await custody.wrapped_root(root_key, None if custody.seal.stores_keys else new_key)
-            records[SEAL_CONFIG_PATH] = custody.config_record(plan, custody.seal.kind)
+            root_key = custody.generate_key()
+            records = await custody.build_root_records(root_key, None if custody.seal.stores_keys else new_key)
+            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(plan, custody.seal.kind)
             records |= await custody.rebuild_verifier(root_key)
             await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:
         keys = group_by_fingerprint(progress.order.pgp_fingerprints, given)
-        with refusals():
+        with translate_errors():
             with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))
             await tx.commit()
@@ -282,7 +290,7 @@ class Rekey:
         return self._progress
 
     def _require_unsealed(self) -> None:
-        with refusals():
+        with translate_errors():
             self._custody.barrier.require_unsealed()
 
 
@@ -292,7 +300,7 @@ def require_replaceable(under_way: RekeyProgress | RootGeneration | None, name: 
         raise BadRequest(f"{name} already in progress")
 
 
-def require_entitled(under_way: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
+def require_cancel_permission(under_way: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
     """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
     if under_way is not None and under_way.is_guarded and not is_entitled:
         raise PermissionDenied("this was begun with a token, and takes a token to be ended")

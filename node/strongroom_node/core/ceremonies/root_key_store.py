@@ -44,7 +44,7 @@ NO_PLAN: Final = SharePlan(0, 0)
 
 
 @dataclass(frozen=True, slots=True)
-class NodeFacts:
+class NodeInfo:
     """The node details in the seal status. The cluster's name and ID are known only while unsealed.
 
     `is_removed` means that the node was removed from its cluster, so no key can unseal it.
@@ -58,7 +58,7 @@ class NodeFacts:
     is_removed: bool = False
 
 
-class Custody:
+class RootKeyStore:
     """The barrier, its seal, and the lock that every ceremony holds while it changes either."""
 
     def __init__(
@@ -77,13 +77,13 @@ class Custody:
         self._lock = asyncio.Lock()
         self._steps: set[asyncio.Future[Any]] = set()
 
-    async def alone(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def run_exclusive(self, step: Callable[[], Awaitable[T]]) -> T:
         """Run one ceremony step under the lock and to completion, even if the caller is canceled.
 
         A rekey that stopped after its commit but before updating the root key in memory would be lost at the next
         rotation.
         """
-        running = asyncio.ensure_future(self._locked(step))
+        running = asyncio.ensure_future(self._run_locked(step))
         self._steps.add(running)
         running.add_done_callback(self._discard_step)
         return await asyncio.shield(running)
@@ -94,12 +94,12 @@ class Custody:
         return self.barrier.keyring.is_initialized
 
     @property
-    def guard(self) -> Seal:
+    def active_seal(self) -> Seal:
         """Return the seal that wrapped the stored keys: the configured one, or the source of a pending migration."""
-        return self._select_guard() or self.seal
+        return self._select_active_seal() or self.seal
 
-    async def find_guard(self) -> Seal:
-        """Return `guard`, first testing the configured seal if the stored seal type is ambiguous.
+    async def resolve_active_seal(self) -> Seal:
+        """Return `active_seal`, first testing the configured seal if the stored seal type is ambiguous.
 
         The type is ambiguous in a migration between two seals of the same type. Raises SealUnavailable, SealRefused or
         StoreCorrupt.
@@ -107,40 +107,40 @@ class Custody:
         if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
             asked = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
-                await self._open(ROOT_KEY_PATH, _ROOT, self.seal)
+                await self._unwrap_record(ROOT_KEY_PATH, _ROOT, self.seal)
             except UnwrapFailed:
                 self._under_old = asked  # applies only while the stored record is still this one
-        return self.guard
+        return self.active_seal
 
-    def authority(self) -> SharePlan:
+    def read_share_plan(self) -> SharePlan:
         """Return the share count and threshold of the unseal keys or, with auto-unseal, of the recovery keys."""
-        return self._read_plan(RECOVERY_CONFIG_PATH if self.guard.stores_keys else SEAL_CONFIG_PATH)
+        return self._read_plan(RECOVERY_CONFIG_PATH if self.active_seal.stores_keys else SEAL_CONFIG_PATH)
 
-    def check_kind(self) -> None:
+    def check_seal_type(self) -> None:
         """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
-        if self._select_guard() is None:
+        if self._select_active_seal() is None:
             stored = self._read_seal_type()
             raise SealConfigInvalid(
                 f'this store is sealed with "{stored}" and the configuration says "{self.seal.kind}":'
                 f' to migrate, keep the stanza seal "{stored}" and add disabled = "true" to it'
             )
 
-    def new_key(self) -> bytes:
+    def generate_key(self) -> bytes:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
-    async def wrapped_root(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
+    async def build_root_records(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
         """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
         return await _wrap_root(_apply_unseal_key(self.seal, unseal_key), root_key)
 
-    async def wrap_recovery(
+    async def build_recovery_records(
         self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
     ) -> dict[str, bytes]:
         """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
         blob = await _wrap_verified(seal, _RECOVERY + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
-            RECOVERY_CONFIG_PATH: self.config_record(plan, "shamir"),
+            RECOVERY_CONFIG_PATH: self.encode_share_plan(plan, "shamir"),
             RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, recovery_key),
         }
 
@@ -150,12 +150,12 @@ class Custody:
         Key holders keep their shares: `held_key`, which the shares combine to, becomes the recovery key of an
         auto-unseal seal or the unseal key of a Shamir seal.
         """
-        plan = self.authority()
+        plan = self.read_share_plan()
         records: dict[str, bytes | None] = {**await _wrap_root(_apply_unseal_key(seal, held_key), root_key)}
         if seal.stores_keys:
-            records[SEAL_CONFIG_PATH] = self.config_record(SharePlan(1, 1), seal.kind)
-            return records | await self.wrap_recovery(seal, held_key, plan, root_key)
-        records[SEAL_CONFIG_PATH] = self.config_record(plan, seal.kind)
+            records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), seal.kind)
+            return records | await self.build_recovery_records(seal, held_key, plan, root_key)
+        records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, seal.kind)
         return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
 
     async def rebuild_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
@@ -184,27 +184,27 @@ class Custody:
         """Replace the configured seal by one that has wrapped the stored keys."""
         self.seal, self.old_seal, self._under_old = seal, None, None
 
-    def config_record(self, plan: SharePlan, kind: str) -> bytes:
+    def encode_share_plan(self, plan: SharePlan, kind: str) -> bytes:
         """Encode a share plan for storage. Tampering with it gains nothing: too few shares give a wrong key."""
         return codec.pack({"type": kind, "shares": plan.shares, "threshold": plan.threshold})
 
-    async def open_root(self, unseal_key: bytes | None = None) -> bytes:
-        """Unwrap the root key with `guard`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
-        return await self._open(ROOT_KEY_PATH, _ROOT, _apply_unseal_key(self.guard, unseal_key))
+    async def unwrap_root_key(self, unseal_key: bytes | None = None) -> bytes:
+        """Unwrap the root key with `active_seal`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
+        return await self._unwrap_record(ROOT_KEY_PATH, _ROOT, _apply_unseal_key(self.active_seal, unseal_key))
 
-    async def open_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
+    async def unwrap_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
         """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
         return SecretBytes(await _unwrap_key(blob, _JOIN, _apply_unseal_key(self.seal, unseal_key)))
 
-    def join_record(self) -> tuple[str, SharePlan, bytes]:
+    def build_join_record(self) -> tuple[str, SharePlan, bytes]:
         """Return the seal type, the share plan and the wrapped join key, for a joining node."""
         blob = self.barrier.get_plain(JOIN_KEY_PATH)
         if blob is None:
             raise StoreCorrupt(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
-        return self.guard.kind, self.authority(), blob
+        return self.active_seal.kind, self.read_share_plan(), blob
 
     @property
-    def seal_records(self) -> tuple[bytes, ...]:
+    def seal_record_keys(self) -> tuple[bytes, ...]:
         """Return the storage keys of the seal configuration and the wrapped root key."""
         return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
 
@@ -233,9 +233,9 @@ class Custody:
 
     async def authenticate(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
-        if not self.guard.stores_keys:
+        if not self.active_seal.stores_keys:
             try:
-                root_key = await self.open_root(key)
+                root_key = await self.unwrap_root_key(key)
             except UnwrapFailed as error:
                 raise UnwrapFailed(f"failed to decrypt keys from storage: {error}") from error
             if not self.barrier.keys.is_root_key(root_key):
@@ -255,16 +255,16 @@ class Custody:
         """Raise UnwrapFailed unless `key` is the recovery key."""
         if self.barrier.get_plain(RECOVERY_KEY_PATH) is None:
             raise UnwrapFailed("no recovery key found")
-        kept = await self._open(RECOVERY_KEY_PATH, _RECOVERY, self.guard)
+        kept = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY, self.active_seal)
         if not hmac.compare_digest(kept, key):
             raise UnwrapFailed("recovery key does not match submitted values")
 
-    async def rewrapped(self) -> dict[str, bytes]:
+    async def build_rewrapped_records(self) -> dict[str, bytes]:
         """Build the records that put the stored keys under the seal's current key, and renew a stale verifier.
 
         Returns none if everything is current, or a migration is pending.
         """
-        if self.guard is not self.seal:
+        if self.active_seal is not self.seal:
             return {}
         changed = {}
         for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH, JOIN_KEY_PATH):
@@ -282,7 +282,7 @@ class Custody:
             return None
         return verifier
 
-    async def _locked(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _run_locked(self, step: Callable[[], Awaitable[T]]) -> T:
         async with self._lock:
             return await step()
 
@@ -293,28 +293,28 @@ class Custody:
 
     def _read_seal_type(self) -> object:
         """Return the seal type recorded in the store, or the configured type before init."""
-        return self._config(SEAL_CONFIG_PATH).get("type", self.seal.kind)
+        return self._read_config(SEAL_CONFIG_PATH).get("type", self.seal.kind)
 
-    def _select_guard(self) -> Seal | None:
+    def _select_active_seal(self) -> Seal | None:
         """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
         stored, old = self._read_seal_type(), self.old_seal
-        if old is not None and old.kind == stored and (stored != self.seal.kind or self._is_under_old()):
+        if old is not None and old.kind == stored and (stored != self.seal.kind or self._is_wrapped_by_old_seal()):
             return old
         if stored == self.seal.kind:
             return self.seal
         return ShamirSeal() if stored == ShamirSeal.kind else None
 
-    def _is_under_old(self) -> bool:
+    def _is_wrapped_by_old_seal(self) -> bool:
         return self._under_old is not None and self._under_old == self.barrier.get_plain(ROOT_KEY_PATH)
 
-    async def _open(self, path: str, purpose: bytes, seal: Seal) -> bytes:
+    async def _unwrap_record(self, path: str, purpose: bytes, seal: Seal) -> bytes:
         blob = self.barrier.get_plain(path)
         if blob is None:
             raise StoreCorrupt(f"{path} is missing: restore a snapshot")
         return await _unwrap_key(blob, purpose, seal)
 
     def _read_plan(self, path: str) -> SharePlan:
-        config = self._config(path)
+        config = self._read_config(path)
         if not config:
             return NO_PLAN
         shares, threshold = config.get("shares"), config.get("threshold")
@@ -322,7 +322,7 @@ class Custody:
             raise StoreCorrupt(f"{path} is not readable: restore a snapshot")
         return SharePlan(shares, threshold)
 
-    def _config(self, path: str) -> dict[str, object]:
+    def _read_config(self, path: str) -> dict[str, object]:
         record = self.barrier.get_plain(path)
         if record is None:
             return {}

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
@@ -17,9 +17,9 @@ from strongroom_storage.barrier.keyring import (
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def key_status(barrier: Barrier) -> dict[str, Any]:
+def get_key_status(barrier: Barrier) -> dict[str, Any]:
     """Return the active key term, its install time and its number of encryptions. Raises Sealed."""
-    with refusals():
+    with translate_errors():
         status = barrier.keyring.status()
     installed = _EPOCH + timedelta(microseconds=round(status.installed * 1_000_000))
     return {
@@ -29,15 +29,15 @@ def key_status(barrier: Barrier) -> dict[str, Any]:
     }
 
 
-async def rotate(barrier: Barrier) -> int:
+async def rotate_key(barrier: Barrier) -> int:
     """Add a key term and return its number. Raises Sealed."""
-    with refusals():
+    with translate_errors():
         return await barrier.keyring.rotate()
 
 
-def rotation_config(barrier: Barrier) -> dict[str, Any]:
+def get_rotation_config(barrier: Barrier) -> dict[str, Any]:
     """Return the auto-rotation settings. As in Vault, the interval is 0 or a Go duration string. Raises Sealed."""
-    with refusals():
+    with translate_errors():
         rotation = barrier.keyring.rotation
     interval = rotation.interval_seconds
     return {
@@ -55,7 +55,7 @@ async def configure_rotation(
     max_operations: int | None = None,
 ) -> None:
     """Update the provided settings. `interval` is seconds or a duration string. Raises BadRequest or Sealed."""
-    with refusals():
+    with translate_errors():
         now = barrier.keyring.rotation
     operations = now.operations_max if max_operations is None else max_operations
     if not OPERATIONS_MAX_MIN <= operations <= OPERATIONS_MAX_DEFAULT:
@@ -67,5 +67,5 @@ async def configure_rotation(
     if seconds and seconds < INTERVAL_SECONDS_MIN:
         raise BadRequest(f"interval must be greater or equal to {format_duration(INTERVAL_SECONDS_MIN)}")
     is_enabled = now.is_enabled if enabled is None else enabled
-    with refusals():
+    with translate_errors():
         await barrier.keyring.set_rotation(RotationConfig(operations, seconds, is_enabled))

@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.root_key_store import (
     NO_PLAN,
     RECOVERY_KEY_PATH,
     ROOT_KEY_PATH,
-    Custody,
+    RootKeyStore,
     wrap_probe,
 )
 from strongroom_node.core.ceremonies.seal_peers import ADOPT, CHECK, Peer, send_to_peers
@@ -57,26 +57,26 @@ class _Attempt:
 class SealChange:
     """Runs at most one attempt at a time, on the active node. `peers` returns the other nodes by their ids."""
 
-    def __init__(self, custody: Custody, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
+    def __init__(self, custody: RootKeyStore, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
         self._custody = custody
         self._staged = staged
         self._peers = peers
         self._attempt: _Attempt | None = None
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Drop the attempt and wipe its shares."""
         if self._attempt is not None:
             self._attempt.shares.forget()
             self._attempt = None
 
-    def status(self) -> dict[str, Any]:
+    def get_status(self) -> dict[str, Any]:
         """Return the current and the staged seal, and the progress of the attempt."""
         attempt, staged = self._attempt, self._staged.seal
         return {
             "started": attempt is not None,
             "nonce": "" if attempt is None else attempt.nonce,
             "progress": 0 if attempt is None else len(attempt.shares),
-            "required": self._custody.authority().threshold,
+            "required": self._custody.read_share_plan().threshold,
             "complete": False,
             "seal_type": self._custody.seal.kind,
             "new_seal_type": "" if staged is None else staged.kind,
@@ -89,22 +89,22 @@ class SealChange:
 
         Raises BadRequest or Unavailable.
         """
-        return await self._custody.alone(lambda: self._start(frozenset(skip_nodes)))
+        return await self._custody.run_exclusive(lambda: self._start(frozenset(skip_nodes)))
 
     async def cancel(self) -> None:
         """Cancel the attempt, if there is one."""
 
         async def step() -> None:
-            self.forget()
+            self.reset()
 
-        await self._custody.alone(step)
+        await self._custody.run_exclusive(step)
 
-    async def update(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
+    async def submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
         """Submit one share, and return the status with warnings. The last share changes the seal.
 
         Raises BadRequest or Unavailable; if that happens at the last share, all shares must be submitted again.
         """
-        return await self._custody.alone(lambda: self._submit_share(share, nonce))
+        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce))
 
     async def _start(self, skip_nodes: frozenset[str]) -> dict[str, Any]:
         seal = self._staged.seal
@@ -112,7 +112,7 @@ class SealChange:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
             raise BadRequest(_NOTHING_STAGED)
-        if self._custody.authority() == NO_PLAN:
+        if self._custody.read_share_plan() == NO_PLAN:
             raise BadRequest("the cluster was initialized without recovery keys, so nothing can authorize this")
         if unknown := skip_nodes - self._peers().keys():
             raise BadRequest(f"skip_nodes: {min(unknown)!r} is not the id of a standby node")
@@ -121,7 +121,7 @@ class SealChange:
         self._require_staged(attempt)
         self._attempt = attempt
         log.info("seal change started", before=self._custody.seal.kind, after=seal.kind, seal=repr(seal))
-        return self.status()
+        return self.get_status()
 
     async def _submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
         attempt = self._attempt
@@ -129,17 +129,17 @@ class SealChange:
             raise BadRequest(_NOT_STARTED)
         if nonce != attempt.nonce:
             raise BadRequest("incorrect nonce supplied for this seal change")
-        threshold = self._custody.authority().threshold
-        with refusals("invalid key: "):
+        threshold = self._custody.read_share_plan().threshold
+        with translate_errors("invalid key: "):
             check_share_length(share, threshold)
         if attempt.shares.has(share):
             raise BadRequest("given key has already been provided during this seal change")
         attempt.shares.add(share)
-        status = self.status()
+        status = self.get_status()
         shares = attempt.shares.take(threshold)
         if shares is None:
             return status, []
-        with refusals("invalid key: "):
+        with translate_errors("invalid key: "):
             held_key = combine_shares(shares, threshold)
         await self._commit_change(attempt, held_key)
         status |= {"complete": True, "seal_type": attempt.seal.kind}
@@ -149,7 +149,7 @@ class SealChange:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
         custody, barrier = self._custody, self._custody.barrier
         replaced = self._read_wrapped_keys()
-        with refusals("key verification failed, submit all keys again: "):
+        with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
             await custody.authenticate_offline(held_key)
         try:
@@ -158,13 +158,13 @@ class SealChange:
             raise _translate_seal_error(error) from error
         await self._check_nodes(attempt)
         self._require_staged(attempt)
-        with refusals():
+        with translate_errors():
             # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
             if self._read_wrapped_keys() != replaced or not barrier.keys.is_root_key(root_key):
                 raise Unavailable("the stored keys were replaced meanwhile, and the seal was not changed")
             await barrier.put_plain(records)
         log.info("seal changed", before=custody.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
-        self.forget()
+        self.reset()
         await self._staged.adopt(attempt.seal)
 
     async def _check_nodes(self, attempt: _Attempt) -> None:

@@ -14,14 +14,14 @@ import structlog
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.protocol import Seal
 
-HEALTHY_SECONDS: Final = 600.0
-UNHEALTHY_SECONDS: Final = 60.0
+HEALTHY_INTERVAL_SECONDS: Final = 600.0
+UNHEALTHY_INTERVAL_SECONDS: Final = 60.0
 """The intervals between health checks, as in Vault."""
 
 log = structlog.get_logger("core")
 
 
-class SealWatch:
+class SealHealthMonitor:
     """Periodic health checks of a seal.
 
     `tend` runs after each successful check, and is retried after a StorageError.
@@ -43,16 +43,16 @@ class SealWatch:
     async def run(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Check the seal until canceled."""
         while True:
-            await pause(await self.look())
+            await pause(await self.check_health())
 
-    async def look(self) -> float:
+    async def check_health(self) -> float:
         """Check the seal once, and return the seconds until the next check."""
         health = await self._seal.health()
         if not health.is_healthy:
             if self._away_since is None:
                 self._away_since = self._clock()
                 log.warning("seal is not healthy", kind=self._seal.kind, seal=repr(self._seal), reason=health.reason)
-            return UNHEALTHY_SECONDS
+            return UNHEALTHY_INTERVAL_SECONDS
         if self._away_since is not None:
             log.info("seal is healthy again", kind=self._seal.kind, after_seconds=round(self.unreachable_seconds))
             self._away_since = None
@@ -60,5 +60,5 @@ class SealWatch:
             await self._tend()
         except StorageError as error:
             log.warning("stored keys were not wrapped anew", kind=self._seal.kind, reason=str(error))
-            return UNHEALTHY_SECONDS
-        return HEALTHY_SECONDS
+            return UNHEALTHY_INTERVAL_SECONDS
+        return HEALTHY_INTERVAL_SECONDS

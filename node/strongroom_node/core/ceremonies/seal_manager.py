@@ -1,4 +1,4 @@
-"""The `Keeper`: the single object through which a node is initialized, unsealed, sealed and rekeyed."""
+"""The `SealManager`: the single object through which a node is initialized, unsealed, sealed and rekeyed."""
 
 import asyncio
 import base64
@@ -8,20 +8,20 @@ from typing import Any
 
 import structlog
 
-from strongroom_node.core.background import Background
-from strongroom_node.core.ceremonies.auto_unseal import Opening
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.ceremonies.auto_unseal import AutoUnsealer
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.ceremonies.errors import refusals
+from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
-from strongroom_node.core.ceremonies.init import check_init, make_keys
-from strongroom_node.core.ceremonies.migration import Migration
-from strongroom_node.core.ceremonies.rekey import Rekey, Succeed, nothing_more
-from strongroom_node.core.ceremonies.root_key_store import Custody, NodeFacts
+from strongroom_node.core.ceremonies.init import generate_keys, validate_init
+from strongroom_node.core.ceremonies.migration import SealMigration
+from strongroom_node.core.ceremonies.rekey import OnRootKeyChange, Rekey, build_no_records
+from strongroom_node.core.ceremonies.root_key_store import NodeInfo, RootKeyStore
 from strongroom_node.core.ceremonies.seal_change import SealChange
-from strongroom_node.core.ceremonies.seal_health import SealWatch
+from strongroom_node.core.ceremonies.seal_health import SealHealthMonitor
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
-from strongroom_node.core.ceremonies.unseal import Newcomer, Unsealing
+from strongroom_node.core.ceremonies.unseal import InvitedNode, ShareUnsealer
 from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, RootKeyInvalid
@@ -31,13 +31,13 @@ from strongroom_storage.seal.shares import decode_share
 
 log = structlog.get_logger("core")
 
-JOINING_SECONDS_MAX = 30.0
+JOIN_TIMEOUT_SECONDS = 30.0
 """How long the last unseal request waits for a joining node's data.
 
 The transfer continues afterwards, but clients time out after a minute.
 """
 
-INVITING_SECONDS_MAX = 5.0
+INVITATION_TIMEOUT_SECONDS = 5.0
 """How long a share waits for a joining node's invitation: enough for two join attempts."""
 
 
@@ -45,11 +45,11 @@ async def _do_nothing(*_arguments: str) -> None:
     """Do nothing; the default for callbacks that the core does not provide."""
 
 
-def _build_empty_facts() -> NodeFacts:
-    return NodeFacts(version="", build_date="", storage_type="")
+def _build_empty_facts() -> NodeInfo:
+    return NodeInfo(version="", build_date="", storage_type="")
 
 
-class Keeper:
+class SealManager:
     """The ceremonies of one node, independent of transport. Methods return Vault's JSON or raise RequestError."""
 
     def __init__(
@@ -62,8 +62,8 @@ class Keeper:
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
         discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
         before_init: Callable[[], Awaitable[None]] = _do_nothing,
-        succeed: Succeed = nothing_more,
-        facts: Callable[[], NodeFacts] = _build_empty_facts,
+        succeed: OnRootKeyChange = build_no_records,
+        facts: Callable[[], NodeInfo] = _build_empty_facts,
         old_seal: Seal | None = None,
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
@@ -81,7 +81,7 @@ class Keeper:
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
         nodes.
         """
-        self.custody = Custody(barrier, seal, old_seal)
+        self.custody = RootKeyStore(barrier, seal, old_seal)
         self._barrier = barrier
         self._make_root_token = make_root_token
         self._on_unsealed = on_unsealed
@@ -89,19 +89,19 @@ class Keeper:
         self._before_init = before_init
         self._facts = facts
         self._clock = clock
-        self._migration = Migration(self.custody)
-        self._unsealing = Unsealing(self.custody, self._migration)
+        self._migration = SealMigration(self.custody)
+        self._unsealing = ShareUnsealer(self.custody, self._migration)
         self.asks_to_join = False
         """Whether this node is trying to join a cluster."""
         self._has_seal = asyncio.Event()
         """Set once the required shares are known, because this node was invited or initialized."""
-        self._seals_work = Background()  # runs until the node stops or the seal changes
-        self._staging = Background()  # runs until the node stops
-        self._watching = Background()  # runs while the node is unsealed
-        self.watch = SealWatch(seal, self.tend, clock)
-        self.opening = Opening(self.custody, self._auto_unseal, clock)
+        self._seals_work = LoopSupervisor()  # runs until the node stops or the seal changes
+        self._staging = LoopSupervisor()  # runs until the node stops
+        self._watching = LoopSupervisor()  # runs while the node is unsealed
+        self.watch = SealHealthMonitor(seal, self.maintain_seal, clock)
+        self.opening = AutoUnsealer(self.custody, self._auto_unseal, clock)
         self.rekey = Rekey(self.custody, succeed, is_recovery=False)
-        self.rekey_recovery = Rekey(self.custody, nothing_more, is_recovery=True)
+        self.rekey_recovery = Rekey(self.custody, build_no_records, is_recovery=True)
         self.generate_root = GenerateRoot(self.custody, make_root_token, discard_root_token)
         self.staged = StagedSeal(self.custody, self._use_seal)
         self.seal_change = SealChange(self.custody, self.staged, peers)
@@ -124,7 +124,7 @@ class Keeper:
     async def start(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Auto-unseal at startup if the seal supports it, retrying in the background while it is unreachable.
 
-        Raises what `Opening.start` raises.
+        Raises what `AutoUnsealer.start` raises.
         """
         for seal in (self.custody.seal, self.custody.old_seal):
             if seal is not None:
@@ -134,7 +134,7 @@ class Keeper:
 
     def stage_seal(self, seal: Seal | None) -> None:
         """Stage the seal of a reloaded configuration, or none. Cancels a seal change: its keys were for another."""
-        self.seal_change.forget()
+        self.seal_change.reset()
         self.staged.replace(seal)
 
     @property
@@ -145,23 +145,23 @@ class Keeper:
             return self._clock() - trouble.since
         return self.watch.unreachable_seconds
 
-    async def tend(self) -> None:
+    async def maintain_seal(self) -> None:
         """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
 
         A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
         """
-        await self.custody.alone(self._maintain_seal)
+        await self.custody.run_exclusive(self._maintain_seal)
 
-    async def tend_when_elected(self) -> None:
-        """Run `tend` on a node that became active. If the seal fails, the seal watch retries at its own interval."""
+    async def maintain_seal_when_elected(self) -> None:
+        """Run `maintain_seal` on a node that became active. If the seal fails, the health monitor retries later."""
         try:
-            await self.tend()
+            await self.maintain_seal()
         except SealError as error:
             log.warning("stored keys were not wrapped anew", kind=self.custody.seal.kind, reason=str(error))
 
-    async def init(self, body: InitBody) -> dict[str, Any]:
+    async def initialize(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
-        return await self.custody.alone(lambda: self._initialize_cluster(body))
+        return await self.custody.run_exclusive(lambda: self._initialize_cluster(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
         """Submit one share or reset the progress, and return the seal status. Raises BadRequest for wrong shares."""
@@ -169,70 +169,70 @@ class Keeper:
             if not self.is_sealed:
                 raise BadRequest("vault is unsealed")
             self._unsealing.reset()
-            return self.seal_status()
+            return self.get_seal_status()
         if not body.key:
             raise BadRequest("'key' must be specified in request body as JSON, or 'reset' set to true")
-        with refusals():
+        with translate_errors():
             share = decode_share(body.key)
         if self.asks_to_join and not self.is_initialized:
             await self._wait_for_invitation()
         is_duplicate = self._unsealing.has_share(share)
-        taking = self.custody.alone(lambda: self._take_share(share, migrate=body.migrate))
-        limit = JOINING_SECONDS_MAX if self._unsealing.is_invited else None
+        taking = self.custody.run_exclusive(lambda: self._take_share(share, migrate=body.migrate))
+        limit = JOIN_TIMEOUT_SECONDS if self._unsealing.is_invited else None
         try:
             async with asyncio.timeout(limit) as waiting:
                 await taking
         except TimeoutError:
             if not waiting.expired():
                 raise
-        return {**self.seal_status(), "duplicate_share": True} if is_duplicate else self.seal_status()
+        return {**self.get_seal_status(), "duplicate_share": True} if is_duplicate else self.get_seal_status()
 
-    async def welcome(self, newcomer: Newcomer) -> None:
+    async def accept_invitation(self, newcomer: InvitedNode) -> None:
         """Accept an invitation to a cluster: join immediately with auto-unseal, or else wait for key shares.
 
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
         SealUnavailable.
         """
-        await self.custody.alone(lambda: self._accept_invitation(newcomer))
+        await self.custody.run_exclusive(lambda: self._accept_invitation(newcomer))
 
     async def seal(self) -> None:
         """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
-        await self.custody.alone(self._seal_if_unsealed)
+        await self.custody.run_exclusive(self._seal_if_unsealed)
 
-    async def stop_opening(self) -> None:
+    async def stop_auto_unseal(self) -> None:
         """Stop auto-unseal, and wait for an attempt in progress to finish."""
         await self.opening.stop()
-        self._unsealing.give_up()
-        await self.custody.alone(_do_nothing)
+        self._unsealing.cancel_join()
+        await self.custody.run_exclusive(_do_nothing)
 
-    async def lock_out(self) -> None:
+    async def seal_after_key_change(self) -> None:
         """Finish sealing after the store was replaced by one with different keys. The barrier is already sealed.
 
-        An auto-unseal seal then unseals the new store. Raises what `Opening.start` raises.
+        An auto-unseal seal then unseals the new store. Raises what `AutoUnsealer.start` raises.
         """
-        await self.custody.alone(self._seal_barrier)
+        await self.custody.run_exclusive(self._seal_barrier)
         await self.opening.start()
 
     async def stop(self) -> None:
         """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
         await self.opening.stop()
         await self._staging.stop()
-        await self.custody.alone(self._shut_down)
+        await self.custody.run_exclusive(self._shut_down)
 
-    def seal_status(self) -> dict[str, Any]:
+    def get_seal_status(self) -> dict[str, Any]:
         """Return Vault's seal status, which is available in every state."""
         facts = self._facts()
         status: dict[str, Any] = {
             "type": self.custody.seal.kind,
             "initialized": self.is_initialized,
             "sealed": self.is_sealed,
-            **self._unsealing.status(),
+            **self._unsealing.get_status(),
             "version": facts.version,
             "build_date": facts.build_date,
             "migration": self.is_initialized and self._migration.is_pending,
         }
         if self.is_sealed and self.opening.trouble is not None:
-            status["seal_unavailable"] = self.opening.trouble.shown(self._clock())
+            status["seal_unavailable"] = self.opening.trouble.build_status_fields(self._clock())
         if not self.is_sealed:
             status |= {"cluster_name": facts.cluster_name, "cluster_id": facts.cluster_id}
         if facts.is_removed:
@@ -244,7 +244,7 @@ class Keeper:
 
     async def _wait_for_invitation(self) -> None:
         try:
-            async with asyncio.timeout(INVITING_SECONDS_MAX):
+            async with asyncio.timeout(INVITATION_TIMEOUT_SECONDS):
                 await self._has_seal.wait()
         except TimeoutError:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
@@ -252,14 +252,14 @@ class Keeper:
     async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
         if self._unsealing.is_invited:
             raise BadRequest("Vault is already initialized")
-        order = await check_init(body, self.custody)
+        order = await validate_init(body, self.custody)
         await self._before_init()
-        keys = await make_keys(order, self.custody)
+        keys = await generate_keys(order, self.custody)
         self._has_seal.set()
         log.info("initialized", seal=self.custody.seal.kind, shares=order.plan.shares)
         token, warnings = "", list(order.warnings)
         try:
-            await self._open(keys.root_key)
+            await self._unseal_barrier(keys.root_key)
             token = await self._make_root_token()
         except Exception as error:  # noqa: BLE001  -- whatever failed, the shares exist only here and must be returned
             # not log.exception: a renderer that shows local variables would print the root key
@@ -272,21 +272,21 @@ class Keeper:
         return keys.build_response(token, warnings)
 
     async def _take_share(self, share: bytes, *, migrate: bool) -> None:
-        if self.is_sealed and (root_key := await self._unsealing.take(share, migrate=migrate)) is not None:
-            await self._open(root_key)
+        if self.is_sealed and (root_key := await self._unsealing.submit_share(share, migrate=migrate)) is not None:
+            await self._unseal_barrier(root_key)
 
-    async def _accept_invitation(self, newcomer: Newcomer) -> None:
-        root_key = await self._unsealing.welcome(newcomer)
+    async def _accept_invitation(self, newcomer: InvitedNode) -> None:
+        root_key = await self._unsealing.accept_invitation(newcomer)
         self._has_seal.set()
         if root_key is not None:
-            await self._open(root_key)
+            await self._unseal_barrier(root_key)
 
     async def _auto_unseal(self, root_key: bytes) -> None:
         async def step() -> None:
             if self.is_sealed and not self.opening.is_over:
-                await self._open(root_key)
+                await self._unseal_barrier(root_key)
 
-        await self.custody.alone(step)
+        await self.custody.run_exclusive(step)
 
     async def _maintain_seal(self) -> None:
         if not self.is_sealed:
@@ -301,14 +301,14 @@ class Keeper:
     async def _use_seal(self, seal: Seal) -> None:
         if seal.stores_keys != self.has_recovery_keys:
             # A rekey was planned for the other kind of shares: it would leave one unseal key, or hand out useless keys.
-            self.rekey.forget()
-            self.rekey_recovery.forget()
+            self.rekey.reset()
+            self.rekey_recovery.reset()
         self.custody.use_seal(seal)
-        self.seal_change.forget()
+        self.seal_change.reset()
         await self._watching.stop()
         await self._seals_work.stop()
         self._seals_work.start("seal", seal.run)
-        self.watch = SealWatch(seal, self.tend, self._clock)
+        self.watch = SealHealthMonitor(seal, self.maintain_seal, self._clock)
         if self.has_recovery_keys and not self.is_sealed:
             self._watching.start("seal watch", self.watch.run)
 
@@ -318,12 +318,12 @@ class Keeper:
         self._reset_ceremonies()
         self._barrier.seal()
 
-    async def _open(self, root_key: bytes) -> None:
+    async def _unseal_barrier(self, root_key: bytes) -> None:
         """Unseal the barrier and prepare to serve. Seal it again if that fails."""
         try:
             self._barrier.unseal(root_key)
         except RootKeyInvalid as error:
-            self._migration.forget()
+            self._migration.reset()
             raise Internal("the stored root key does not open the keyring") from error
         try:
             await self._migration.commit()
@@ -332,15 +332,15 @@ class Keeper:
         except BaseException:
             await self._seal_barrier()
             raise
-        self.opening.end()
+        self.opening.mark_unsealed()
         if self.has_recovery_keys:
             self._watching.start("seal watch", self.watch.run)
         log.info("unsealed")
 
     def _reset_ceremonies(self) -> None:
         for ceremony in (self.rekey, self.rekey_recovery, self.generate_root, self.seal_change):
-            ceremony.forget()
-        self._migration.forget()
+            ceremony.reset()
+        self._migration.reset()
         self._unsealing.reset()
 
     async def _seal_barrier(self) -> None:
@@ -353,7 +353,7 @@ class Keeper:
 
     async def _rewrap_keys(self) -> None:
         """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
-        records = await self.custody.rewrapped()
+        records = await self.custody.build_rewrapped_records()
         if records:
             try:
                 await self._barrier.put_plain(records)

@@ -10,7 +10,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_node.core.ceremonies.root_key_store import Custody, check_probe
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore, check_probe
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import RequestError
@@ -60,7 +60,7 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
 
 
 async def handle_peer_request(
-    request: ForwardedRequest, custody: Custody, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
+    request: ForwardedRequest, custody: RootKeyStore, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
 ) -> ForwardedResponse:
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
@@ -75,7 +75,7 @@ async def handle_peer_request(
     return ForwardedResponse({_RESULT: "failed" if reason else _OK}, reason.encode())
 
 
-async def _check_seal(request: ForwardedRequest, custody: Custody, staged: StagedSeal) -> str:
+async def _check_seal(request: ForwardedRequest, custody: RootKeyStore, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or custody.seal  # a node that restarted with the new configuration has nothing staged
     not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"

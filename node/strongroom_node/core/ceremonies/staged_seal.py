@@ -10,8 +10,8 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.core.background import Background
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, Custody
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, RootKeyStore
 from strongroom_storage.seal.errors import SealError, SealUnavailable
 from strongroom_storage.seal.protocol import Seal
 
@@ -24,7 +24,7 @@ log = structlog.get_logger("core")
 class StagedSeal:
     """Holds at most one staged seal. `use` switches the node to a seal, and runs with the ceremony lock held."""
 
-    def __init__(self, custody: Custody, use: Callable[[Seal], Awaitable[None]]) -> None:
+    def __init__(self, custody: RootKeyStore, use: Callable[[Seal], Awaitable[None]]) -> None:
         self.seal: Seal | None = None
         self._custody = custody
         self._use = use
@@ -38,7 +38,7 @@ class StagedSeal:
 
     async def run(self) -> None:
         """Keep the staged seal's credentials alive and try to adopt it, until canceled."""
-        tasks = Background()
+        tasks = LoopSupervisor()
         while True:
             self._changed.clear()
             if self.seal is not None:
@@ -68,7 +68,7 @@ class StagedSeal:
             else:
                 self._foreign_record = record
 
-        await custody.alone(decide)
+        await custody.run_exclusive(decide)
 
     async def adopt(self, seal: Seal) -> None:
         """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""

@@ -2,9 +2,9 @@
 
 from typing import Any, Protocol
 
-from strongroom_node.core.ceremonies.errors import refusals
-from strongroom_node.core.ceremonies.migration import Migration
-from strongroom_node.core.ceremonies.root_key_store import Custody
+from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.core.ceremonies.migration import SealMigration
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
@@ -13,7 +13,7 @@ from strongroom_storage.seal.progress import UnsealProgress
 from strongroom_storage.seal.shares import SharePlan, check_share, check_share_length, combine_shares
 
 
-class Newcomer(Protocol):
+class InvitedNode(Protocol):
     """This node's pending membership in a cluster that has invited it."""
 
     @property
@@ -40,41 +40,41 @@ class Newcomer(Protocol):
         ...
 
 
-class Unsealing:
+class ShareUnsealer:
     """Collects the key shares submitted to this node until they unwrap the root key.
 
-    `take` and `welcome` are ceremony steps: call them with the ceremony lock held.
+    `submit_share` and `accept_invitation` are ceremony steps: call them with the ceremony lock held.
     """
 
-    def __init__(self, custody: Custody, migration: Migration) -> None:
+    def __init__(self, custody: RootKeyStore, migration: SealMigration) -> None:
         self._custody = custody
         self._migration = migration
         self._progress = UnsealProgress()
-        self._newcomer: Newcomer | None = None
+        self._newcomer: InvitedNode | None = None
 
     @property
     def is_invited(self) -> bool:
         """Return whether the expected shares are those of a cluster that this node is joining."""
         return self._newcomer is not None
 
-    def status(self) -> dict[str, Any]:
+    def get_status(self) -> dict[str, Any]:
         """Return the threshold, share count, progress and nonce for the seal status."""
         plan = self._get_share_plan()
         progress = self._progress
         return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
 
-    async def take(self, share: bytes, *, migrate: bool) -> bytes | None:
+    async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
         """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
         custody = self._custody
         if not custody.is_initialized and self._newcomer is None:
             raise BadRequest("Vault is not initialized")
-        with refusals("invalid key: "):
+        with translate_errors("invalid key: "):
             check_share(share)
-        is_migration = await self._migration.admit(migrate=migrate)
+        is_migration = await self._migration.check_share(migrate=migrate)
         threshold = self._get_share_plan().threshold
         if threshold < 1:
             raise BadRequest("no recovery key found")
-        with refusals("invalid key: "):
+        with translate_errors("invalid key: "):
             check_share_length(share, threshold)
         shares = self._progress.offer(share, threshold, random_uuid())
         if shares is None:
@@ -83,17 +83,17 @@ class Unsealing:
             key = combine_shares(shares, threshold)
         except ShareInvalid as error:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
-        with refusals("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
+        with translate_errors("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
             if self._newcomer is not None and not custody.is_initialized:
                 await self._join_cluster(self._newcomer, key)
-            if custody.guard.stores_keys:
+            if custody.active_seal.stores_keys:
                 await custody.check_recovery_key(key)
-            root_key = await custody.open_root(None if custody.guard.stores_keys else key)
+            root_key = await custody.unwrap_root_key(None if custody.active_seal.stores_keys else key)
         if is_migration:
             await self._migration.prepare(root_key, key)
         return root_key
 
-    async def welcome(self, newcomer: Newcomer) -> bytes | None:
+    async def accept_invitation(self, newcomer: InvitedNode) -> bytes | None:
         """Accept an invitation. With auto-unseal, join and return the root key; otherwise return None.
 
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
@@ -115,7 +115,7 @@ class Unsealing:
         except BaseException:
             self._newcomer = None
             raise
-        return await custody.open_root()
+        return await custody.unwrap_root_key()
 
     def has_share(self, share: bytes) -> bool:
         """Return whether a share was already submitted in this attempt."""
@@ -125,17 +125,17 @@ class Unsealing:
         """Discard the shares submitted so far."""
         self._progress.reset()
 
-    def give_up(self) -> None:
+    def cancel_join(self) -> None:
         """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
         if self._newcomer is not None:
             self._newcomer.give_up()
 
-    async def _join_cluster(self, newcomer: Newcomer, unseal_key: bytes | None) -> None:
+    async def _join_cluster(self, newcomer: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
-        await newcomer.enter(await self._custody.open_join_key(newcomer.wrapped_join_key, unseal_key))
+        await newcomer.enter(await self._custody.unwrap_join_key(newcomer.wrapped_join_key, unseal_key))
         self._newcomer = None
 
     def _get_share_plan(self) -> SharePlan:
         """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
         newcomer = self._newcomer
-        return self._custody.authority() if self._custody.is_initialized or newcomer is None else newcomer.plan
+        return self._custody.read_share_plan() if self._custody.is_initialized or newcomer is None else newcomer.plan

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.core.cluster.join import Joining
+from strongroom_node.core.cluster.join import ClusterJoiner
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
@@ -16,7 +16,7 @@ from strongroom_node.telemetry.metrics import Metrics
 Loop = Callable[[], Coroutine[Any, Any, None]]
 
 
-class Peers(Protocol):
+class PeerHandlers(Protocol):
     """Handlers for messages from other nodes, other than forwarded client requests."""
 
     async def heard(self, node_id: str, payload: bytes) -> None:
@@ -28,7 +28,7 @@ class Peers(Protocol):
         ...
 
 
-class Archives(Protocol):
+class SnapshotServices(Protocol):
     """Snapshot and restore of a cluster's full state."""
 
     @property
@@ -47,7 +47,7 @@ class Archives(Protocol):
         ...
 
 
-class ClusterSide(Protocol):
+class ClusterBackend(Protocol):
     """A core's view of its cluster, created by its storage as listed in `storages/registry.py`.
 
     `enter` is called after each unseal, and `leave` before each seal.
@@ -64,12 +64,12 @@ class ClusterSide(Protocol):
         ...
 
     @property
-    def peers(self) -> Peers | None:
+    def peers(self) -> PeerHandlers | None:
         """Return the handlers for peer messages, or None if there are no peers."""
         ...
 
     @property
-    def archives(self) -> Archives | None:
+    def archives(self) -> SnapshotServices | None:
         """Return the snapshot components, or None if the storage is backed up by copying its files."""
         ...
 
@@ -79,7 +79,7 @@ class ClusterSide(Protocol):
         ...
 
     @property
-    def joining(self) -> Joining | None:
+    def joining(self) -> ClusterJoiner | None:
         """Return the component that joins an uninitialized node to a cluster, or None if the storage needs none."""
         ...
 
@@ -159,8 +159,8 @@ class ClusterSide(Protocol):
         ...
 
 
-class Alone:
-    """The `ClusterSide` of a standalone node, whose storage is not shared."""
+class StandaloneBackend:
+    """The `ClusterBackend` of a standalone node, whose storage is not shared."""
 
     node_id = ""
     gateway = None

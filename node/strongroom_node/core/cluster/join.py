@@ -10,8 +10,8 @@ import structlog
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.join import JoinCandidate
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.core.background import Background
-from strongroom_node.core.ceremonies.bodies import JoinBody, read_body
+from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body
 from strongroom_node.ha.cluster import REMOVED_MESSAGE
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.pending_member import PendingMember
@@ -22,25 +22,25 @@ from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 
 if TYPE_CHECKING:
-    from strongroom_node.core.ceremonies import Keeper
+    from strongroom_node.core.ceremonies import SealManager
 
 _log = structlog.get_logger("core.ha")
 
-RETRY_SECONDS: Final = 2.0
+RETRY_INTERVAL_SECONDS: Final = 2.0
 """The delay between join attempts, as in Vault."""
 
 _REASONS: Final = (JoinUnavailable, RequestError, UnwrapFailed, SealUnavailable, SealRefused, SealConfigInvalid)
 """The errors after which a join may be retried."""
 
 
-class Joining:
-    """Obtains an invitation from a member and passes it to the `Keeper`. `is_removed` reports this node's removal."""
+class ClusterJoiner:
+    """Obtains a member's invitation and passes it to the `SealManager`. `is_removed` reports this node's removal."""
 
-    def __init__(self, store: RaftStore, keeper: "Keeper", is_removed: Callable[[], bool]) -> None:
+    def __init__(self, store: RaftStore, keeper: "SealManager", is_removed: Callable[[], bool]) -> None:
         self._store = store
         self._keeper = keeper
         self._is_removed = is_removed
-        self._background = Background()
+        self._background = LoopSupervisor()
         self._repeats = LogLimiter(time.monotonic)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
@@ -55,18 +55,18 @@ class Joining:
             return True
         for target in targets:
             target.checked()
-        asking = self._asking(targets, non_voter=non_voter)
+        asking = self._request_invitation(targets, non_voter=non_voter)
         try:
-            await self._ask(asking)
+            await self._request_from_target(asking)
         except _REASONS as error:
             if not retries:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
             self.start(targets, non_voter=non_voter)
         return True
 
-    async def answer(self, body: object) -> dict[str, Any]:
+    async def handle_join_request(self, body: object) -> dict[str, Any]:
         """Handle `sys/storage/raft/join`. Raises BadRequest or Unavailable."""
-        asked = read_body(JoinBody, body)
+        asked = parse_body(JoinBody, body)
         target = JoinTarget(
             api_address=asked.leader_api_addr,
             tls_server_name=asked.leader_tls_servername,
@@ -81,7 +81,7 @@ class Joining:
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
-        asking = self._asking(targets, non_voter=non_voter)
+        asking = self._request_invitation(targets, non_voter=non_voter)
         self._keeper.asks_to_join = True
         self._background.start("joining", lambda: self._retry_join(asking))
 
@@ -89,19 +89,19 @@ class Joining:
         """Stop retrying."""
         await self._background.stop()
 
-    def _asking(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
+    def _request_invitation(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
         settings = self._store.settings
         return JoinClient(JoinCandidate(settings.node_id, settings.address, non_voter, LATEST_FORMAT), targets)
 
-    async def _ask(self, asking: JoinClient) -> None:
+    async def _request_from_target(self, asking: JoinClient) -> None:
         invitation = await asking.invitation()
         self._repeats.tell(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
-        await self._keeper.welcome(PendingMember(asking, invitation, self._store))
+        await self._keeper.accept_invitation(PendingMember(asking, invitation, self._store))
 
     async def _retry_join(self, asking: JoinClient) -> None:
         while not self._keeper.is_initialized:
             try:
-                await self._ask(asking)
+                await self._request_from_target(asking)
             except _REASONS as error:
                 self._repeats.tell(_log.info, "not joined yet", reason=str(error))
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY_INTERVAL_SECONDS)

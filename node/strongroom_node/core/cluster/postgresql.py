@@ -1,4 +1,4 @@
-"""The `ClusterSide` for PostgreSQL storage. Any node that can unseal is a member; there is no join step."""
+"""The `ClusterBackend` for PostgreSQL storage. Any node that can unseal is a member; there is no join step."""
 
 import asyncio
 import time
@@ -44,20 +44,20 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("core.ha")
 
-LEADER_SECONDS_MAX: Final = 5.0
+LEADER_TIMEOUT_SECONDS: Final = 5.0
 """How long an unseal waits for a leader: longer than a stalled leader retains leadership."""
 
-FOUNDING_SECONDS_MAX: Final = 60.0
+BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 """How long an uninitialized node may hold leadership."""
 
 FORMAT_INTERVAL_SECONDS: Final = 5.0
 
-FORGOTTEN_SECONDS: Final = 3600.0
+ROSTER_EXPIRY_SECONDS: Final = 3600.0
 """A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
 
 
-class PostgresqlSide:
-    """The implementation of `ClusterSide` for PostgreSQL. Node records are stored as they are with Raft."""
+class PostgresqlBackend:
+    """The implementation of `ClusterBackend` for PostgreSQL. Node records are stored as they are with Raft."""
 
     joining = None
     is_removed = is_alone = False
@@ -74,14 +74,14 @@ class PostgresqlSide:
         self.gateway = Gateway(
             store.log,
             core.pipeline.handle,
-            parts.router.where,
+            parts.router.select_node,
             store.forward,
             self.active_address,
             parts.settings.cluster_id,
             store.traces,
-            parts.router.answers_again,
+            parts.router.is_replayable,
         )
-        self.snapshots = SnapshotStreamer(store, partial(status.origin, parts, core.keeper), core.now)
+        self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
         folders = AllowedDirectories(store.folder, config.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
         self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.custody, self.active_address)
@@ -109,9 +109,9 @@ class PostgresqlSide:
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
             await self._release_leadership()
             raise BadRequest("another node is being initialized, or was: look at its status")
-        self._founding = asyncio.get_running_loop().call_later(FOUNDING_SECONDS_MAX, self._give_up_founding)
+        self._founding = asyncio.get_running_loop().call_later(BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap)
 
-    def _give_up_founding(self) -> None:
+    def _abandon_bootstrap(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self.store.barrier.is_sealed:
             self._core.afterwards.start("founding", self._release_leadership)
@@ -142,7 +142,7 @@ class PostgresqlSide:
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + LEADER_SECONDS_MAX
+        deadline = loop.time() + LEADER_TIMEOUT_SECONDS
         while not condition() and loop.time() < deadline:
             await self.log.next_change(deadline - loop.time())
 
@@ -161,7 +161,7 @@ class PostgresqlSide:
 
     async def begin(self) -> None:
         """Create certificates if there are none, and record this node in the roster."""
-        await self.authority.maintain(self._told())
+        await self.authority.maintain(self._build_echo())
         self._certificate.renew()
         self.roster.begin()
         await self.roster.note(self.node_id, self.authority.told(self._own))
@@ -227,7 +227,7 @@ class PostgresqlSide:
                 told = self.authority.told(self._own)
                 if self.log.is_active:
                     await self.roster.note(self.node_id, told)
-                    await self.authority.maintain(self._told())
+                    await self.authority.maintain(self._build_echo())
                 else:
                     await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
@@ -238,14 +238,14 @@ class PostgresqlSide:
     async def _prune_roster(self) -> None:
         began = time.monotonic()
         while True:
-            await asyncio.sleep(FORGOTTEN_SECONDS / 10)
+            await asyncio.sleep(ROSTER_EXPIRY_SECONDS / 10)
             for node_id in self.roster.all():
                 silence = self.roster.silence_seconds(node_id)
-                if (time.monotonic() - began if silence is None else silence) > FORGOTTEN_SECONDS:
+                if (time.monotonic() - began if silence is None else silence) > ROSTER_EXPIRY_SECONDS:
                     await self.roster.forget(node_id)
                     _log.info("node forgotten, it was silent for long", node_id=node_id)
 
-    def _told(self) -> list[NodeRecord]:
+    def _build_echo(self) -> list[NodeRecord]:
         return list(self.roster.all().values())
 
     def _list_addresses(self) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The `ClusterSide` for Raft storage."""
+"""The `ClusterBackend` for Raft storage."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -9,7 +9,7 @@ from strongroom_node.core import status
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.cluster.interface import Loop
-from strongroom_node.core.cluster.join import Joining
+from strongroom_node.core.cluster.join import ClusterJoiner
 from strongroom_node.ha.cluster import ClusterNodeInfo, RaftCluster
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.readiness import ReadinessProbe
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from strongroom_node.core.core import Core
 
 
-class RaftSide(RaftCluster):
-    """A Raft cluster as used by the node's lifecycle; implements `ClusterSide`."""
+class RaftBackend(RaftCluster):
+    """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
 
     def __init__(self, store: RaftStore, core: "Core") -> None:
         config, parts = core.config, core.parts
@@ -33,11 +33,11 @@ class RaftSide(RaftCluster):
             facts,
             seal_facts=core.keeper.custody,
             run=core.pipeline.handle,
-            where=parts.router.where,
-            answers_again=parts.router.answers_again,
+            where=parts.router.select_node,
+            answers_again=parts.router.is_replayable,
             cluster_id=parts.settings.cluster_id,
             events=core,
-            origin=partial(status.origin, parts, core.keeper),
+            origin=partial(status.build_snapshot_origin, parts, core.keeper),
             observer=lambda: parts.metrics,
             now=core.now,
             autopilot_seconds=config.autopilot_seconds,
@@ -45,7 +45,7 @@ class RaftSide(RaftCluster):
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self.peers = self.archives = self.drill_cluster = self
-        self.joining = Joining(store, core.keeper, lambda: self.is_removed)
+        self.joining = ClusterJoiner(store, core.keeper, lambda: self.is_removed)
         self.node_id = facts.node_id
 
     @property

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from strongroom_node.identity.keys import lowered
+from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Alias
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -23,7 +23,7 @@ class IdentityName(Text):
     """The name of an entity or group. It is case-insensitive, and responses preserve its original case."""
 
     __slots__ = ()
-    fold = staticmethod(lowered)
+    fold = staticmethod(lowercase_name)
 
 
 class IdentityEngine(Engine):

@@ -31,7 +31,7 @@ _BATCH: Final = 500
 
 def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
     """Return an entity in API format."""
-    direct, inherited = engine.store.group_ids(entity.id)
+    direct, inherited = engine.store.list_group_ids(entity.id)
     return {
         "aliases": [describe_alias(engine, alias) for alias in entity.aliases],
         "creation_time": format_micros(entity.created),
@@ -51,13 +51,13 @@ def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
 
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity by ID."""
-    entity = engine.store.entity_itself(request.fields["id"])
+    entity = engine.store.get_entity_exact(request.fields["id"])
     return None if entity is None else Response(data=describe(engine, entity))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity by name."""
-    entity = engine.store.entity_by_name(request.fields["name"])
+    entity = engine.store.get_entity_by_name(request.fields["name"])
     return None if entity is None else Response(data=describe(engine, entity))
 
 
@@ -81,7 +81,7 @@ async def _write_entity(
     changes, now = _parse_changes(request), engine.store.now()
     with engine.store.view.transaction() as tx:
         before = find(tx)
-        base = before or entities.new(tx, now, changes.get("name", ""))
+        base = before or entities.build_entity(tx, now, changes.get("name", ""))
         entities.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
     await tx.commit()
     return None if before is not None else Response(data={"aliases": None, "id": base.id, "name": base.name})
@@ -93,7 +93,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     def find(tx: Transaction) -> Entity | None:
         if request.get("id"):
             return _require_entity(tx, request.fields["id"])
-        return entities.by_name(tx, request.fields["name"]) if request.get("name") else None
+        return entities.get_by_name(tx, request.fields["name"]) if request.get("name") else None
 
     return await _write_entity(engine, request, find)
 
@@ -105,7 +105,7 @@ async def write_by_id(engine: IdentityEngine, request: Request) -> Response | No
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Create or update the entity with this name."""
-    return await _write_entity(engine, request, lambda tx: entities.by_name(tx, request.fields["name"]))
+    return await _write_entity(engine, request, lambda tx: entities.get_by_name(tx, request.fields["name"]))
 
 
 def _require_entity(tx: Transaction, entity_id: str) -> Entity:
@@ -123,7 +123,7 @@ async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | N
 
 async def delete_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete an entity by name."""
-    entity = engine.store.entity_by_name(request.fields["name"])
+    entity = engine.store.get_entity_by_name(request.fields["name"])
     if entity is not None:
         await _delete_entities(engine, [entity.id])
     return None
@@ -145,7 +145,7 @@ async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
             entity = entities.get(tx, entity_id)
             if entity is not None:
                 entities.delete(tx, entity)
-                engine.store.mfa.forget(tx, entity_id)
+                engine.store.mfa.delete_for_entity(tx, entity_id)
     await tx.commit()
 
 
@@ -154,7 +154,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
     for entity_id in ids:
-        entity = engine.store.entity(entity_id)
+        entity = engine.store.get_entity(entity_id)
         if entity is not None:
             info[entity_id] = {"aliases": [list_alias(engine, alias) for alias in entity.aliases], "name": entity.name}
     return listing(ids, info)
@@ -164,9 +164,9 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List entity names in their original case."""
     view = engine.store.view
     after, limit = request.page
-    start = keys.name_key(after) if after else ""
+    start = keys.encode_name(after) if after else ""
     values = [view.get(keys.ENTITY_NAME + key) for key in view.list_page(keys.ENTITY_NAME, start, limit)]
-    return listing([keys.split(value)[1] for value in values if value is not None])
+    return listing([keys.unpack_pair(value)[1] for value in values if value is not None])
 
 
 _FIELDS: Final[dict[str, Field]] = {

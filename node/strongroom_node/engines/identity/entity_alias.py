@@ -25,7 +25,7 @@ _INCOMPLETE: Final = "'id' or 'mount_accessor' and 'name' must be provided"
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity alias by ID."""
-    alias = _find_alias(engine.store.by_alias_id(request.fields["id"]), request.fields["id"])
+    alias = _find_alias(engine.store.get_entity_by_alias_id(request.fields["id"]), request.fields["id"])
     return None if alias is None else Response(data={**describe_alias(engine, alias), "namespace_id": "root"})
 
 
@@ -45,12 +45,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         holder = _find_current_owner(tx, alias_id, accessor, name)
         found = None
         if holder is not None:
-            found = _find_alias(holder, alias_id) if alias_id else holder.alias_of(accessor)
+            found = _find_alias(holder, alias_id) if alias_id else holder.get_alias(accessor)
         target = _resolve_target_entity(tx, request, holder, now)
         if found is None:
             if mount is None:
                 raise BadRequest("invalid alias ID")
-            found = entities.new_alias(target.id, accessor, mount.type, name, now)
+            found = entities.build_alias(target.id, accessor, mount.type, name, now)
             found = msgspec.structs.replace(found, local=mount.local, custom_metadata={})
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
         if name and name != found.name:
@@ -60,7 +60,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         if request.has("custom_metadata"):
             changes["custom_metadata"] = checked_metadata(request.fields["custom_metadata"]) or {}
         if holder is not None and holder.id != target.id:
-            entities.drop_alias(tx, holder, found.id, now)
+            entities.remove_alias(tx, holder, found.id, now)
         entities.put_alias(tx, target, msgspec.structs.replace(found, **changes), now)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": found.id})
@@ -69,7 +69,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
     """Return the entity that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
-        return entities.by_alias(tx, accessor, name)
+        return entities.get_by_alias(tx, accessor, name)
     owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
     holder = None if owner is None else entities.get(tx, owner.decode())
     if holder is None:
@@ -85,7 +85,7 @@ def _resolve_target_entity(tx: Transaction, request: Request, holder: Entity | N
         if target is None:
             raise BadRequest("invalid canonical ID")
         return target
-    return holder or entities.new(tx, now)
+    return holder or entities.build_entity(tx, now)
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:
@@ -95,7 +95,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
         owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
         entity = None if owner is None else entities.get(tx, owner.decode())
         if entity is not None:
-            entities.drop_alias(tx, entity, alias_id, engine.store.now())
+            entities.remove_alias(tx, entity, alias_id, engine.store.now())
     await tx.commit()
     return None
 
@@ -115,7 +115,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     )
     info = {}
     for alias_id in ids:
-        alias = _find_alias(engine.store.by_alias_id(alias_id), alias_id)
+        alias = _find_alias(engine.store.get_entity_by_alias_id(alias_id), alias_id)
         if alias is not None:
             shown = describe_alias(engine, alias)
             info[alias_id] = {key: shown[key] for key in told}

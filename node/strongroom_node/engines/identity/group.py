@@ -52,7 +52,7 @@ _ALIAS_KEYS: Final = (
 def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
     """Return a group in API format."""
     view = engine.store.view
-    members, children = groups.members(view, group.id), groups.children(view, group.id)
+    members, children = groups.list_members(view, group.id), groups.list_children(view, group.id)
     alias = {} if group.alias is None else describe_alias(engine, group.alias)
     return {
         "alias": {key: alias[key] for key in _ALIAS_KEYS} if alias else {},
@@ -65,7 +65,7 @@ def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
         "modify_index": group.modify_index,
         "name": group.name,
         "namespace_id": "root",
-        "parent_group_ids": groups.parents(view, group.id) or None,
+        "parent_group_ids": groups.list_parents(view, group.id) or None,
         "policies": None if group.policies is None else list(group.policies),
         "type": group.type,
     }
@@ -73,13 +73,13 @@ def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
 
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a group by ID."""
-    group = engine.store.group(request.fields["id"])
+    group = engine.store.get_group(request.fields["id"])
     return None if group is None else Response(data=describe(engine, group))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a group by name."""
-    group = engine.store.group_by_name(request.fields["name"])
+    group = engine.store.get_group_by_name(request.fields["name"])
     return None if group is None else Response(data=describe(engine, group))
 
 
@@ -116,17 +116,17 @@ async def _write_group(
 ) -> Response | None:
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
-    members: list[groups.Change] = []
+    members: list[groups.MemberChange] = []
     await _require_entities(engine, request.get("member_entity_ids", []))
     with engine.store.view.transaction() as tx:
         before = find(tx)
         kind = _resolve_group_type(request, before)
-        base = before or groups.new(tx, now, changes.get("name", ""), kind)
+        base = before or groups.build_group(tx, now, changes.get("name", ""), kind)
         groups.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
         if kind == "internal":
             _set_member_groups(tx, request, base.id)
         if request.has("member_entity_ids"):
-            members = groups.member_changes(tx, base.id, request.fields["member_entity_ids"])
+            members = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
             groups.change_members(tx, base.id, members[:_MEMBERS_STEP])
@@ -145,7 +145,7 @@ async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> N
     """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
     for start in range(0, len(members) if len(members) > _MEMBERS_STEP else 0, _MEMBERS_STEP):
         for entity_id in members[start : start + _MEMBERS_STEP]:
-            if engine.store.entity_itself(entity_id) is None:
+            if engine.store.get_entity_exact(entity_id) is None:
                 raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         await asyncio.sleep(0)
 
@@ -165,7 +165,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     def find(tx: Transaction) -> Group | None:
         if request.get("id"):
             return _require_group(tx, request.fields["id"])
-        return groups.by_name(tx, request.fields["name"]) if request.get("name") else None
+        return groups.get_by_name(tx, request.fields["name"]) if request.get("name") else None
 
     return await _write_group(engine, request, find)
 
@@ -177,7 +177,7 @@ async def write_by_id(engine: IdentityEngine, request: Request) -> Response | No
 
 async def write_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Create or update the group with this name."""
-    return await _write_group(engine, request, lambda tx: groups.by_name(tx, request.fields["name"]))
+    return await _write_group(engine, request, lambda tx: groups.get_by_name(tx, request.fields["name"]))
 
 
 def _require_group(tx: Transaction, group_id: str) -> Group:
@@ -195,7 +195,7 @@ async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | N
 
 async def delete_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a group by name."""
-    group = engine.store.group_by_name(request.fields["name"])
+    group = engine.store.get_group_by_name(request.fields["name"])
     if group is not None:
         await _delete_group(engine, group.id)
     return None
@@ -206,7 +206,7 @@ async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
     while more:
         with engine.store.view.transaction() as tx:
             group = groups.get(tx, group_id)
-            more = group is not None and groups.leave_some(tx, group_id, _LEAVE_STEP)
+            more = group is not None and groups.remove_members_batch(tx, group_id, _LEAVE_STEP)
             if group is not None and not more:
                 groups.delete(tx, group)
         await tx.commit()
@@ -217,13 +217,13 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     ids = engine.store.view.list_page(keys.GROUP, *request.page)
     info: dict[str, dict[str, Any]] = {}
     for group_id in ids:
-        group = engine.store.group(group_id)
+        group = engine.store.get_group(group_id)
         if group is not None:
             view = engine.store.view
             info[group_id] = {
                 "name": group.name,
                 "num_member_entities": view.count(f"{keys.GROUP_MEMBER}{group_id}/"),
-                "num_parent_groups": len(groups.parents(view, group_id)),
+                "num_parent_groups": len(groups.list_parents(view, group_id)),
             }
             if group.alias is not None:
                 info[group_id]["alias"] = list_alias(engine, group.alias)
@@ -234,9 +234,9 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List group names in their original case."""
     view = engine.store.view
     after, limit = request.page
-    start = keys.name_key(after) if after else ""
+    start = keys.encode_name(after) if after else ""
     values = [view.get(keys.GROUP_NAME + key) for key in view.list_page(keys.GROUP_NAME, start, limit)]
-    return listing([keys.split(value)[1] for value in values if value is not None])
+    return listing([keys.unpack_pair(value)[1] for value in values if value is not None])
 
 
 _FIELDS: Final[dict[str, Field]] = {

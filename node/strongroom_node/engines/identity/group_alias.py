@@ -18,7 +18,7 @@ from strongroom_storage.transaction import Transaction
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a group alias by ID."""
-    group = engine.store.group_by_alias_id(request.fields["id"])
+    group = engine.store.get_group_by_alias_id(request.fields["id"])
     if group is None or group.alias is None:
         return None
     return Response(data={**describe_alias(engine, group.alias), "namespace_id": "root"})
@@ -42,7 +42,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         if alias is None:
             if mount is None:
                 raise BadRequest("invalid group alias ID")
-            alias = entities.new_alias(target.id, accessor, mount.type, name, now)
+            alias = entities.build_alias(target.id, accessor, mount.type, name, now)
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
         if name:
             changes["name"] = name
@@ -59,8 +59,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
     """Return the group that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
-        found = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.name_key(name)}")
-        return None if found is None else groups.get(tx, keys.split(found)[1])
+        found = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if found is None else groups.get(tx, keys.unpack_pair(found)[1])
     owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
     holder = None if owner is None else groups.get(tx, owner.decode())
     if holder is None:
@@ -76,7 +76,7 @@ def _resolve_target_group(tx: Transaction, request: Request, holder: Group | Non
         if target is None:
             raise BadRequest("invalid group ID given in 'canonical_id'")
         return target
-    return holder or groups.new(tx, now, "", "external")
+    return holder or groups.build_group(tx, now, "", "external")
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:
@@ -97,7 +97,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     told = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
     info = {}
     for alias_id in ids:
-        group = engine.store.group_by_alias_id(alias_id)
+        group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
             shown = describe_alias(engine, group.alias)
             info[alias_id] = {key: shown[key] for key in told}

@@ -36,13 +36,13 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
     store = engine.store
     match _parse_query(request):
         case "id", wanted, _:
-            found = store.entity_itself(wanted)
+            found = store.get_entity_exact(wanted)
         case "name", wanted, _:
-            found = store.entity_by_name(wanted)
+            found = store.get_entity_by_name(wanted)
         case "alias_id", wanted, _:
-            found = store.by_alias_id(wanted)
+            found = store.get_entity_by_alias_id(wanted)
         case _, accessor, name:
-            found = store.by_alias(accessor, name)
+            found = store.get_entity_by_alias(accessor, name)
     return None if found is None else Response(data=entity.describe(engine, found))
 
 
@@ -51,13 +51,13 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
     store = engine.store
     match _parse_query(request):
         case "id", wanted, _:
-            found = store.group(wanted)
+            found = store.get_group(wanted)
         case "name", wanted, _:
-            found = store.group_by_name(wanted)
+            found = store.get_group_by_name(wanted)
         case "alias_id", wanted, _:
-            found = store.group_by_alias_id(wanted)
+            found = store.get_group_by_alias_id(wanted)
         case _, accessor, name:
-            found = store.group_by_alias(accessor, name)
+            found = store.get_group_by_alias(accessor, name)
     return None if found is None else Response(data=group.describe(engine, found))
 
 

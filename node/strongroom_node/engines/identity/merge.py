@@ -32,7 +32,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 # Otherwise permission to merge would be enough to re-enable a disabled user.
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
-            engine.store.mfa.merge(tx, target_id, source_id, keep_targets=request.get("force", False))
+            engine.store.mfa.merge_entities(tx, target_id, source_id, keep_targets=request.get("force", False))
         entities.merge(tx, target, sources, keep, engine.store.now())
     await tx.commit()
     return None

@@ -28,12 +28,12 @@ TEXT_CHARACTERS_MAX: Final = 4096
 class JoinSealInfo(Protocol):
     """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
 
-    def join_record(self) -> tuple[str, SharePlan, bytes]:
+    def build_join_record(self) -> tuple[str, SharePlan, bytes]:
         """Return the seal type, its key share configuration, and the wrapped join key."""
         ...
 
     @property
-    def seal_records(self) -> tuple[bytes, ...]:
+    def seal_record_keys(self) -> tuple[bytes, ...]:
         """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
         ...
 
@@ -74,7 +74,7 @@ class JoinAdmission:
 
     def challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
-        kind, plan, wrapped = self._seal_facts.join_record()
+        kind, plan, wrapped = self._seal_facts.build_join_record()
         try:
             challenge = self._get_challenger().challenge(node_id, self._monotonic())
         except JoinRejected as error:

@@ -227,7 +227,7 @@ class SnapshotRestorer:
         found: dict[bytes, bytes | None] = {}
 
         def judge(get: Get) -> None:
-            found.update((key, get(key)) for key in self._seal_facts.seal_records)
+            found.update((key, get(key)) for key in self._seal_facts.seal_record_keys)
 
         present = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._worker.run(

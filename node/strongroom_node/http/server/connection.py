@@ -143,7 +143,7 @@ class HTTPConnection(asyncio.Protocol):
         """
         if self._task is not None:
             parts = self._listener.responder.parts
-            parts.login_work.forget(self._task)
+            parts.login_work.drop_queued_work(self._task)
             parts.watchers.unregister(self._task)
 
     def data_received(self, data: bytes) -> None:

@@ -6,14 +6,14 @@ be throttled (RFC 4226, section 7.3). A user who receives push notifications rep
 
 from typing import Final
 
-from strongroom_node.identity.mfa.records import Tries
+from strongroom_node.identity.mfa.records import MFAAttempts
 
-PAUSE_SECONDS_MAX: Final = 900.0
+BACKOFF_SECONDS_MAX: Final = 900.0
 """Same as the default user lockout. It allows about 100 attempts a day: one correct 6-digit guess in ten years."""
 _DOUBLINGS_MAX: Final = 16
 
 
-def pause_left(tries: Tries, allowed: int, pause: float, now: float) -> float:
+def compute_remaining_backoff(tries: MFAAttempts, allowed: int, pause: float, now: float) -> float:
     """Return the seconds until the next attempt is allowed, or 0.
 
     The delay is `pause` after `allowed` failures, and doubles with each further failure.
@@ -21,5 +21,5 @@ def pause_left(tries: Tries, allowed: int, pause: float, now: float) -> float:
     over = tries.failures - allowed
     if over < 0:
         return 0.0
-    whole = min(PAUSE_SECONDS_MAX, pause * (1 << min(over, _DOUBLINGS_MAX)))
+    whole = min(BACKOFF_SECONDS_MAX, pause * (1 << min(over, _DOUBLINGS_MAX)))
     return max(0.0, tries.last + whole - now)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from strongroom_node.identity.mfa.services.service import FactorRefused
+from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.sdk.errors import BadRequest
 
 Factors = Mapping[str, tuple[str, ...]]
@@ -12,7 +12,7 @@ Factors = Mapping[str, tuple[str, ...]]
 _PREFIX: Final = "passcode="
 
 
-def from_headers(values: Iterable[str]) -> Factors:
+def parse_headers(values: Iterable[str]) -> Factors:
     """Parse `X-Vault-MFA: method[:passcode]` headers, each of which may be a comma-separated list (RFC 9110, 5.3)."""
     found: dict[str, tuple[str, ...]] = {}
     for value in ",".join(values).split(","):
@@ -22,7 +22,7 @@ def from_headers(values: Iterable[str]) -> Factors:
     return found
 
 
-def from_payload(payload: Mapping[str, Any]) -> Factors:
+def parse_payload(payload: Mapping[str, Any]) -> Factors:
     """Parse the `mfa_payload` of `sys/mfa/validate`. Raise BadRequest if it is malformed."""
     for given in payload.values():
         if not isinstance(given, list) or not all(isinstance(text, str) for text in given):
@@ -30,8 +30,8 @@ def from_payload(payload: Mapping[str, Any]) -> Factors:
     return {method: tuple(text for text in given if text) for method, given in payload.items()}
 
 
-def passcode_of(given: tuple[str, ...]) -> str:
-    """Return the passcode, or "" if there is none. Raise FactorRefused for several: each would be an extra guess."""
+def get_passcode(given: tuple[str, ...]) -> str:
+    """Return the passcode, or "" if there is none. Raise FactorRejected for several: each would be an extra guess."""
     if len(given) > 1:
-        raise FactorRefused("failed to parse MFA factor, found multiple passcodes for the same MFA method")
+        raise FactorRejected("failed to parse MFA factor, found multiple passcodes for the same MFA method")
     return given[0].removeprefix(_PREFIX) if given else ""

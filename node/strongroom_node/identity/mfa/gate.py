@@ -6,31 +6,38 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.identity.mfa import records
-from strongroom_node.identity.mfa.backoff import pause_left
-from strongroom_node.identity.mfa.factors import Factors, passcode_of
-from strongroom_node.identity.mfa.records import Enforcement, Method, TOTPSettings, Tries
-from strongroom_node.identity.mfa.services import confirm_for
-from strongroom_node.identity.mfa.services.service import CONFIRM_SECONDS_MAX, Caller, FactorRefused, Outside
+from strongroom_node.identity.mfa.backoff import compute_remaining_backoff
+from strongroom_node.identity.mfa.factors import Factors, get_passcode
+from strongroom_node.identity.mfa.records import Enforcement, MFAAttempts, MFAMethod, TOTPSettings
+from strongroom_node.identity.mfa.services import load_validator
+from strongroom_node.identity.mfa.services.service import (
+    CONFIRM_TIMEOUT_SECONDS,
+    FactorRejected,
+    ServiceEnvironment,
+    ServiceUser,
+)
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.errors import PermissionDenied, format_multierror
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.web import WebFailed
 
-SERVICE_TRIES_MAX: Final = 5
+SERVICE_ATTEMPTS_MAX: Final = 5
 """Number of unapproved requests to a user's device before backoff starts."""
-SERVICE_PAUSE_SECONDS: Final = 30.0
+SERVICE_BACKOFF_SECONDS: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
+class LoginUser:
     """The user who is logging in, and the client address."""
 
     identity: IdentityContext
     address: str
 
 
-def demanded(enforcements: Collection[Enforcement], mount: Mount, identity_ids: Collection[str]) -> list[Enforcement]:
+def match_enforcements(
+    enforcements: Collection[Enforcement], mount: Mount, identity_ids: Collection[str]
+) -> list[Enforcement]:
     """Return the enforcements that match a login by mount, mount type, entity or group.
 
     `identity_ids` holds the IDs of the entity, of the entities merged into it, and of its groups.
@@ -44,27 +51,27 @@ def demanded(enforcements: Collection[Enforcement], mount: Mount, identity_ids: 
     ]
 
 
-class Gate:
+class MFAValidator:
     """Validator of second factors. Used passcodes and failed attempts are recorded in the store."""
 
-    def __init__(self, store: MFAStore, outside: Outside) -> None:
+    def __init__(self, store: MFAStore, outside: ServiceEnvironment) -> None:
         """Use `outside` to call external MFA services."""
         self._store = store
         self._outside = outside
 
-    def requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
+    def describe_requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
         """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
         return {enforcement.name: {"any": self._describe_methods(enforcement)} for enforcement in enforcements}
 
     def _describe_methods(self, enforcement: Enforcement) -> list[dict[str, object]]:
-        found = (self._store.method(method_id) for method_id in enforcement.mfa_method_ids)
+        found = (self._store.get_method(method_id) for method_id in enforcement.mfa_method_ids)
         return [
             {"type": method.type, "id": method.id, "uses_passcode": method.uses_passcode, "name": method.name}
             for method in found
             if method is not None
         ]
 
-    async def require(self, enforcements: Collection[Enforcement], person: Person, factors: Factors) -> None:
+    async def validate(self, enforcements: Collection[Enforcement], person: LoginUser, factors: Factors) -> None:
         """Validate one method of each enforcement. A method that satisfies several is validated only once.
 
         Raises PermissionDenied with the reasons for the failure.
@@ -74,16 +81,16 @@ class Gate:
             if shown.isdisjoint(enforcement.mfa_method_ids):
                 shown.add(await self._satisfy_enforcement(enforcement, person, factors))
 
-    async def _satisfy_enforcement(self, enforcement: Enforcement, person: Person, factors: Factors) -> str:
+    async def _satisfy_enforcement(self, enforcement: Enforcement, person: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
         for method_id in enforcement.mfa_method_ids:
-            method = self._store.method(method_id)
+            method = self._store.get_method(method_id)
             given = None if method is None else factors.get(method.id, factors.get(method.name or method.id))
             if method is None or given is None:
                 continue
             try:
-                await self._validate_factor(method, person, passcode_of(given))
-            except FactorRefused as refusal:
+                await self._validate_factor(method, person, get_passcode(given))
+            except FactorRejected as refusal:
                 reasons.append(str(refusal))
             except WebFailed as failure:
                 reasons.append(f"the MFA method cannot be asked: {failure}")
@@ -95,41 +102,44 @@ class Gate:
         told = format_multierror(*reasons, f"login MFA validation failed for methodID: [{ids}]")
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {told}")
 
-    async def _validate_factor(self, method: Method, person: Person, passcode: str) -> None:
-        """Validate one second factor. Raise FactorRefused if it is rejected, or WebFailed if the service fails."""
+    async def _validate_factor(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
+        """Validate one second factor. Raise FactorRejected if it is rejected, or WebFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
             await self._check_passcode(method, method.settings, person.identity.id, passcode)
         else:
             await self._validate_with_service(method, person, passcode)
 
-    async def _check_passcode(self, method: Method, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
+    async def _check_passcode(self, method: MFAMethod, settings: TOTPSettings, entity_id: str, passcode: str) -> None:
         """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2)."""
         path, now = f"{method.id}/{entity_id}", self._store.now()
         with self._store.view.transaction() as tx:
             secret = tx.get_checked(records.SECRET + path, records.decode_secret)
-            tries = tx.get_checked(records.TRIES + path, records.decode_tries) or Tries()
+            tries = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
             if secret is None:
-                raise FactorRefused(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
+                raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
             _enforce_backoff(tries, settings.max_validation_attempts, secret.period, now)
             used = max(secret.periods_of(passcode, now), default=-1)
             is_fresh = used > tries.used
-            tx.put(records.TRIES + path, records.encode(Tries(used=used) if is_fresh else _add_failures(tries, now)))
+            tx.put(
+                records.ATTEMPTS + path,
+                records.encode(MFAAttempts(used=used) if is_fresh else _add_failures(tries, now)),
+            )
         await tx.commit()
         if used < 0:
-            raise FactorRefused("MFA credentials not supplied or incorrect")
+            raise FactorRejected("MFA credentials not supplied or incorrect")
         if not is_fresh:
-            raise FactorRefused(f"code already used; new code is available in {secret.period} seconds")
+            raise FactorRejected(f"code already used; new code is available in {secret.period} seconds")
 
-    async def _validate_with_service(self, method: Method, person: Person, passcode: str) -> None:
+    async def _validate_with_service(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
-        username, path = username_of(method, person.identity), f"{records.TRIES}{method.id}/{person.identity.id}"
+        username, path = render_username(method, person.identity), f"{records.ATTEMPTS}{method.id}/{person.identity.id}"
         await self._count_attempts(path, 1)
         started = self._outside.now()
         try:
-            caller = Caller(username, person.address, passcode)
-            await confirm_for(method.type)(self._outside, method.settings, caller)
+            caller = ServiceUser(username, person.address, passcode)
+            await load_validator(method.type)(self._outside, method.settings, caller)
         except WebFailed:
-            if self._outside.now() - started < CONFIRM_SECONDS_MAX:
+            if self._outside.now() - started < CONFIRM_TIMEOUT_SECONDS:
                 await self._count_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:
@@ -137,33 +147,33 @@ class Gate:
         await tx.commit()
 
     async def _count_attempts(self, path: str, more: int) -> None:
-        """Add `more` to the failed attempts. Raise FactorRefused if a new attempt comes during the backoff."""
+        """Add `more` to the failed attempts. Raise FactorRejected if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:
-            tries = tx.get_checked(path, records.decode_tries) or Tries()
+            tries = tx.get_checked(path, records.decode_attempts) or MFAAttempts()
             if more > 0:
-                _enforce_backoff(tries, SERVICE_TRIES_MAX, SERVICE_PAUSE_SECONDS, now)
+                _enforce_backoff(tries, SERVICE_ATTEMPTS_MAX, SERVICE_BACKOFF_SECONDS, now)
             tx.put(path, records.encode(_add_failures(tries, now, more)))
         await tx.commit()
 
 
-def username_of(method: Method, identity: IdentityContext) -> str:
-    """Return the username for an MFA service. Raise FactorRefused if the method's template yields no value."""
+def render_username(method: MFAMethod, identity: IdentityContext) -> str:
+    """Return the username for an MFA service. Raise FactorRejected if the method's template yields no value."""
     template = getattr(method.settings, "username_format", "")
     username = render_template(template, identity) if template else identity.name
     if not username:
-        raise FactorRefused("no value could be found for one of the template directives")
+        raise FactorRejected("no value could be found for one of the template directives")
     return username
 
 
-def _add_failures(tries: Tries, now: float, more: int = 1) -> Tries:
-    return Tries(failures=max(0, tries.failures + more), last=now, used=tries.used)
+def _add_failures(tries: MFAAttempts, now: float, more: int = 1) -> MFAAttempts:
+    return MFAAttempts(failures=max(0, tries.failures + more), last=now, used=tries.used)
 
 
-def _enforce_backoff(tries: Tries, allowed: int, pause: float, now: float) -> None:
-    left = pause_left(tries, allowed, pause, now)
+def _enforce_backoff(tries: MFAAttempts, allowed: int, pause: float, now: float) -> None:
+    left = compute_remaining_backoff(tries, allowed, pause, now)
     if left > 0:
-        raise FactorRefused(
+        raise FactorRejected(
             f"maximum MFA validation attempts {tries.failures + 1} exceeded the allowed attempts {allowed}. "
             f"Please try again in {math.ceil(left)} seconds"
         )

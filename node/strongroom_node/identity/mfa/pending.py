@@ -15,14 +15,14 @@ from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.crypto.entropy import random_uuid
 
-WAIT_SECONDS_MAX: Final = 300.0
+PENDING_TTL_SECONDS: Final = 300.0
 """Same value as in Vault; long enough for the user to fetch a phone."""
 _OLD_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS: Final = 1000
 
 
-class Pending(msgspec.Struct, frozen=True, kw_only=True):
+class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     """A pending login and its origin. It expires at `ends` (Unix seconds).
 
     `changes` maps the storage key of each mount record that the login depends on to the log index of its last change.
@@ -54,7 +54,7 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True):
 
 _KEPT: Final = ("display_name", "metadata", "internal")
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Pending).decode
+_decode: Final = msgspec.msgpack.Decoder(PendingLogin).decode
 
 
 class PendingLogins:
@@ -64,7 +64,7 @@ class PendingLogins:
         """Use the storage view and the clock of the MFA store."""
         self._view, self._now = store.view, store.now
 
-    async def keep(
+    async def store(
         self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, changes: dict[str, int]
     ) -> str:
         """Store a pending login and return its ID."""
@@ -75,8 +75,8 @@ class PendingLogins:
             "token_type": login.token.type,
             "entity_id": entity_id,
         }
-        pending = Pending(
-            auth=auth, path=path, accessor=accessor, address=address, ends=now + WAIT_SECONDS_MAX, changes=changes
+        pending = PendingLogin(
+            auth=auth, path=path, accessor=accessor, address=address, ends=now + PENDING_TTL_SECONDS, changes=changes
         )
         with self._view.transaction() as tx:
             for due in tx.walk(records.DUE, limit=_OLD_MAX):
@@ -88,24 +88,24 @@ class PendingLogins:
         await tx.commit()
         return made
 
-    def get(self, login_id: str) -> Pending | None:
+    def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
-        return self._waiting(self._view.get(records.LOGIN + login_id)) if is_id(login_id) else None
+        return self._read_unexpired(self._view.get(records.LOGIN + login_id)) if is_id(login_id) else None
 
-    async def take(self, login_id: str) -> Pending | None:
+    async def take(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
-            pending = self._waiting(tx.get(records.LOGIN + login_id))
+            pending = self._read_unexpired(tx.get(records.LOGIN + login_id))
             if pending is not None:
                 tx.delete(records.LOGIN + login_id)
                 tx.delete(_build_expiry_key(login_id, pending))
         await tx.commit()
         return pending
 
-    def _waiting(self, record: bytes | None) -> Pending | None:
+    def _read_unexpired(self, record: bytes | None) -> PendingLogin | None:
         pending = None if record is None else _decode(record)
         return pending if pending is not None and self._now() < pending.ends else None
 
 
-def _build_expiry_key(login_id: str, pending: Pending) -> str:
+def _build_expiry_key(login_id: str, pending: PendingLogin) -> str:
     return f"{records.DUE}{math.ceil(pending.ends * _MILLISECONDS):016x}/{login_id}"

@@ -16,7 +16,7 @@ from strongroom_node.sdk.totp import TOTP
 METHOD: Final = "method/"
 ENFORCEMENT: Final = "enforcement/"
 SECRET: Final = "secret/"
-TRIES: Final = "tries/"
+ATTEMPTS: Final = "tries/"
 LOGIN: Final = "login/"
 DUE: Final = "due/"
 
@@ -102,20 +102,20 @@ class PingIDSettings(_ServiceSettings, frozen=True, kw_only=True, tag="pingid"):
         return {name: getattr(self, name) for name in shown}
 
 
-Settings = TOTPSettings | DuoSettings | OktaSettings | PingIDSettings
+MethodSettings = TOTPSettings | DuoSettings | OktaSettings | PingIDSettings
 
 
-def type_of(settings: Settings) -> str:
+def get_method_type(settings: MethodSettings) -> str:
     """Return the method type: `totp`, `duo`, `okta` or `pingid`."""
     return str(settings.__struct_config__.tag)
 
 
-class Method(msgspec.Struct, frozen=True, kw_only=True):
+class MFAMethod(msgspec.Struct, frozen=True, kw_only=True):
     """An MFA method. `name` may be empty."""
 
     id: str
     name: str
-    settings: Settings
+    settings: MethodSettings
 
     def __repr__(self) -> str:
         """Omit the settings, which contain keys."""
@@ -124,7 +124,7 @@ class Method(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def type(self) -> str:
         """Return the method type, which the settings determine."""
-        return type_of(self.settings)
+        return get_method_type(self.settings)
 
     @property
     def uses_passcode(self) -> bool:
@@ -153,7 +153,7 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
         return {**msgspec.structs.asdict(self), "namespace_id": "root", "namespace_path": ""}
 
 
-class Tries(msgspec.Struct, frozen=True, kw_only=True):
+class MFAAttempts(msgspec.Struct, frozen=True, kw_only=True):
     """An entity's failed attempts with a method, the time of the last one, and the latest passcode used.
 
     `used` is the TOTP time step of that passcode.
@@ -165,7 +165,7 @@ class Tries(msgspec.Struct, frozen=True, kw_only=True):
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode_method = msgspec.msgpack.Decoder(Method).decode
+decode_method = msgspec.msgpack.Decoder(MFAMethod).decode
 decode_enforcement = msgspec.msgpack.Decoder(Enforcement).decode
 decode_secret = msgspec.msgpack.Decoder(TOTP).decode
-decode_tries = msgspec.msgpack.Decoder(Tries).decode
+decode_attempts = msgspec.msgpack.Decoder(MFAAttempts).decode

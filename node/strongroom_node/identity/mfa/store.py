@@ -5,9 +5,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from strongroom_node.identity.keys import is_id, name_key
+from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
-from strongroom_node.identity.mfa.records import Enforcement, Method
+from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.totp import TOTP
 from strongroom_storage.barrier.barrier import Barrier
@@ -30,15 +30,15 @@ class MFAStore:
 
     # --- methods -------------------------------------------------------------------------------------
 
-    def method(self, method_id: str) -> Method | None:
+    def get_method(self, method_id: str) -> MFAMethod | None:
         """Return the method with this ID, or None."""
         return self.view.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
 
-    def methods(self) -> list[Method]:
+    def list_methods(self) -> list[MFAMethod]:
         """Return all methods, sorted by ID."""
         return self._read_records(records.METHOD, records.decode_method)
 
-    async def put_method(self, method_id: str, name: str, settings: records.Settings) -> str:
+    async def put_method(self, method_id: str, name: str, settings: records.MethodSettings) -> str:
         """Update the method with this ID or name, or create a method. Return its ID.
 
         Raises BadRequest if no method of this type has the ID, or if another method has the name.
@@ -46,11 +46,13 @@ class MFAStore:
         with self.view.transaction() as tx:
             named = next((method for method in self._read_methods(tx) if name and method.name == name), None)
             found = self._read_method(tx, method_id) if method_id else named
-            if method_id and (found is None or found.type != records.type_of(settings)):
+            if method_id and (found is None or found.type != records.get_method_type(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
-            if named is not None and (found is None or found.id != named.id or found.type != records.type_of(settings)):
+            if named is not None and (
+                found is None or found.id != named.id or found.type != records.get_method_type(settings)
+            ):
                 raise BadRequest("another MFA method has this name")
-            made = Method(
+            made = MFAMethod(
                 id=random_uuid() if found is None else found.id,
                 name=name or ("" if found is None else found.name),
                 settings=settings,
@@ -71,7 +73,7 @@ class MFAStore:
                     return
                 self._require_unused(tx, method_id)
                 more = any(
-                    tx.delete_tree(folder + method_id, _STEP) == _STEP for folder in (records.SECRET, records.TRIES)
+                    tx.delete_tree(folder + method_id, _STEP) == _STEP for folder in (records.SECRET, records.ATTEMPTS)
                 )
                 if not more:
                     tx.delete(records.METHOD + method_id)
@@ -83,26 +85,26 @@ class MFAStore:
             if found is not None and method_id in found.mfa_method_ids:
                 raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {found.id}")
 
-    def _read_method(self, tx: Transaction, method_id: str) -> Method | None:
+    def _read_method(self, tx: Transaction, method_id: str) -> MFAMethod | None:
         return tx.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
 
-    def _read_methods(self, tx: Transaction) -> Iterable[Method]:
+    def _read_methods(self, tx: Transaction) -> Iterable[MFAMethod]:
         found = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD))
         return (method for method in found if method is not None)
 
     # --- enforcements --------------------------------------------------------------------------------
 
-    def enforcement(self, name: str) -> Enforcement | None:
+    def get_enforcement(self, name: str) -> Enforcement | None:
         """Return the enforcement with this name, or None."""
-        return self.view.get_checked(records.ENFORCEMENT + name_key(name), records.decode_enforcement)
+        return self.view.get_checked(records.ENFORCEMENT + encode_name(name), records.decode_enforcement)
 
-    def enforcements(self) -> list[Enforcement]:
+    def list_enforcements(self) -> list[Enforcement]:
         """Return all enforcements, sorted by name."""
         return self._read_records(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, enforcement: Enforcement) -> None:
         """Write an enforcement; an existing one keeps its ID. Raise BadRequest if one of its methods does not exist."""
-        path = records.ENFORCEMENT + name_key(enforcement.name)
+        path = records.ENFORCEMENT + encode_name(enforcement.name)
         with self.view.transaction() as tx:
             if any(self._read_method(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
                 raise BadRequest("one of the provided method ids doesn't exist")
@@ -114,7 +116,7 @@ class MFAStore:
     async def delete_enforcement(self, name: str) -> None:
         """Delete an enforcement if it exists."""
         with self.view.transaction() as tx:
-            tx.delete(records.ENFORCEMENT + name_key(name))
+            tx.delete(records.ENFORCEMENT + encode_name(name))
         await tx.commit()
 
     # --- secrets -------------------------------------------------------------------------------------
@@ -130,7 +132,7 @@ class MFAStore:
             is_new = tx.get(records.SECRET + path) is None
             if is_new:
                 tx.put(records.SECRET + path, records.encode(secret))
-                tx.delete(records.TRIES + path)
+                tx.delete(records.ATTEMPTS + path)
         await tx.commit()
         return is_new
 
@@ -140,13 +142,13 @@ class MFAStore:
             _delete_secret_and_attempts(tx, method_id, entity_id)
         await tx.commit()
 
-    def forget(self, tx: Transaction, entity_id: str) -> None:
+    def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
         own = tx.at(self.view)
         for method_id in own.list_page(records.METHOD):
             _delete_secret_and_attempts(own, method_id, entity_id)
 
-    def merge(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
+    def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
         """Move the source entity's secrets to the target entity, in the caller's transaction.
 
         If both have a secret for the same method, `keep_targets` retains the target's. Without it, raises BadRequest.
@@ -160,7 +162,7 @@ class MFAStore:
                         f"both entities have a secret for MFA method {method_id}: 'force' keeps that of to_entity_id"
                     )
             elif moved is not None:
-                for folder in (records.SECRET, records.TRIES):
+                for folder in (records.SECRET, records.ATTEMPTS):
                     record = own.get(f"{folder}{method_id}/{source_id}")
                     if record is not None:
                         own.put(f"{folder}{method_id}/{target_id}", record)
@@ -172,6 +174,6 @@ class MFAStore:
 
 
 def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:
-    for folder in (records.SECRET, records.TRIES):
+    for folder in (records.SECRET, records.ATTEMPTS):
         if tx.get(f"{folder}{method_id}/{entity_id}") is not None:
             tx.delete(f"{folder}{method_id}/{entity_id}")

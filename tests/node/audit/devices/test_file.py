@@ -6,9 +6,9 @@ from contextlib import suppress
 import pytest
 
 from strongroom_node.audit import chain
-from strongroom_node.audit.chain import Link
+from strongroom_node.audit.chain import ChainLink
 from strongroom_node.audit.devices import file
-from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
@@ -22,11 +22,11 @@ def folder(tmp_path):
 
 def lines(*numbers, name="ab" * 8):
     """Records of a chain whose numbers are these."""
-    return [chain.extend(name, Link(number - 1), [b'{"time":"now"}'])[0][0] for number in numbers]
+    return [chain.extend_chain(name, ChainLink(number - 1), [b'{"time":"now"}'])[0][0] for number in numbers]
 
 
 def sink(folder, path, **options):
-    return file.make({"file_path": str(path), **options}, Folders((folder,)))
+    return file.create_sink({"file_path": str(path), **options}, AllowedDirectories((folder,)))
 
 
 @pytest.mark.parametrize(
@@ -138,8 +138,8 @@ def test_a_file_that_was_moved_or_deleted_is_made_anew(folder):
 def test_standard_output(folder, monkeypatch, path):
     reader, writer = os.pipe()
     monkeypatch.setattr(file, "_STDOUT", writer)
-    monkeypatch.setattr(file, "STDOUT_SECONDS_MAX", 0.01)
-    made = file.make({"file_path": path}, Folders())
+    monkeypatch.setattr(file, "STDOUT_TIMEOUT_SECONDS", 0.01)
+    made = file.create_sink({"file_path": path}, AllowedDirectories())
     made.write(lines(1, 2))
     assert os.read(reader, 1 << 16).splitlines() == lines(1, 2)
     many = lines(*range(1, 1000))

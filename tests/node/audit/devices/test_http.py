@@ -8,7 +8,7 @@ import pytest
 from support.fake_vault import running_fake
 
 from strongroom_node.audit.devices import http
-from strongroom_node.audit.devices.file import Folders
+from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
@@ -20,7 +20,7 @@ def collector():
 
 
 def sink(collector, **options):
-    return http.make({"uri": f"{collector.address}/v1/logs", **options}, Folders())
+    return http.create_sink({"uri": f"{collector.address}/v1/logs", **options}, AllowedDirectories())
 
 
 async def test_records_come_in_groups(collector, monkeypatch):
@@ -67,4 +67,4 @@ async def test_a_collector_is_tried_first(collector, status, is_good):
 )
 async def test_options_that_are_refused(options):
     with pytest.raises(BadRequest):
-        http.make({"uri": "http://127.0.0.1/", **options}, Folders())
+        http.create_sink({"uri": "http://127.0.0.1/", **options}, AllowedDirectories())

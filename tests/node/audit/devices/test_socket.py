@@ -7,8 +7,8 @@ from contextlib import suppress
 import pytest
 
 from strongroom_node.audit.devices import syslog
-from strongroom_node.audit.devices.file import Folders
-from strongroom_node.audit.devices.registry import make_sink
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
@@ -29,7 +29,7 @@ from strongroom_node.sdk.errors import BadRequest
 )
 def test_options_that_are_refused(options):
     with pytest.raises(BadRequest):
-        make_sink("socket", options, Folders())
+        create_sink("socket", options, AllowedDirectories())
 
 
 def test_datagrams():
@@ -37,7 +37,7 @@ def test_datagrams():
         receiver.bind(("127.0.0.1", 0))
         receiver.settimeout(5)
         options = {"address": f"127.0.0.1:{receiver.getsockname()[1]}", "socket_type": "udp", "prefix": "p "}
-        sink = make_sink("socket", options, Folders())
+        sink = create_sink("socket", options, AllowedDirectories())
         sink.write([b"one", b"x" * 100_000])
         assert receiver.recv(1 << 17) == b"p one"
         assert len(receiver.recv(1 << 17)) == 65_000
@@ -46,12 +46,12 @@ def test_datagrams():
 
 def test_a_host_that_can_be_no_name():
     with pytest.raises(SinkFailed, match="no name of a host"):
-        make_sink("socket", {"address": "a..b:9"}, Folders()).write([b"one"])
+        create_sink("socket", {"address": "a..b:9"}, AllowedDirectories()).write([b"one"])
 
 
 def test_syslog(tmp_path, monkeypatch):
-    monkeypatch.setattr(syslog, "DAEMON", str(tmp_path / "log"))
-    sink = make_sink("syslog", {"facility": "local0", "tag": "secrets"}, Folders())
+    monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
+    sink = create_sink("syslog", {"facility": "local0", "tag": "secrets"}, AllowedDirectories())
     with pytest.raises(OSError, match="No such file"):
         sink.open()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
@@ -64,13 +64,13 @@ def test_syslog(tmp_path, monkeypatch):
     sink.close()
     for options in ({"facility": "nosuch"}, {"tag": "a b"}):
         with pytest.raises(BadRequest):
-            make_sink("syslog", options, Folders())
+            create_sink("syslog", options, AllowedDirectories())
 
 
 def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
     """As syslog-ng's `unix-stream`. Then another one takes its place, which reads datagrams."""
-    monkeypatch.setattr(syslog, "DAEMON", str(tmp_path / "log"))
-    sink = make_sink("syslog", {"prefix": "p "}, Folders())
+    monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
+    sink = create_sink("syslog", {"prefix": "p "}, AllowedDirectories())
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(tmp_path / "log"))
         listener.listen()
@@ -92,9 +92,9 @@ def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
 
 
 def test_a_slow_daemon_gets_nothing_twice(tmp_path, monkeypatch):
-    monkeypatch.setattr(syslog, "DAEMON", str(tmp_path / "log"))
-    monkeypatch.setattr(syslog, "WRITE_SECONDS", 0.01)
-    sink = make_sink("syslog", {}, Folders())
+    monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
+    monkeypatch.setattr(syslog, "WRITE_TIMEOUT_SECONDS", 0.01)
+    sink = create_sink("syslog", {}, AllowedDirectories())
     lines = [b"%d" % number for number in range(500)]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
         daemon.bind(str(tmp_path / "log"))

@@ -180,7 +180,7 @@ async def test_case_makes_no_other_entity(node):
         return (await node.ask("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 
     mount, known = node.core.parts.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
-    before = await node.core.parts.identity.ensure_login(mount, "ΝΙΚΟΣ", known, is_typed=True)  # as it was kept once
+    before = await node.core.parts.identity.ensure_entity(mount, "ΝΙΚΟΣ", known, is_typed=True)  # as it was kept once
     assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "νικοσ")} == {before}
     assert await entity("νικός") != before
 

@@ -115,7 +115,7 @@ async def test_the_status_tells_why_and_when(sealed, service):
 
 
 async def test_a_seal_that_does_not_answer_does_not_hold_the_start(sealed, service, monkeypatch):
-    monkeypatch.setattr(auto_unseal, "FIRST_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 0.01)
     decrypt = service.decrypt
 
     async def hang(_wrapped):
@@ -152,7 +152,7 @@ async def test_a_hanging_seal_does_not_hold_operators_or_the_end(sealed, service
 
 async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypatch):
     """Else the core would get ready to serve after it has put everything away."""
-    monkeypatch.setattr(auto_unseal, "FIRST_SECONDS_MAX", 1)  # enough to begin in
+    monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 1)  # enough to begin in
     entered, ready = asyncio.Event(), asyncio.Event()
 
     async def get_ready():
@@ -162,7 +162,7 @@ async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypa
     sealed.keeper._on_unsealed = get_ready
     await sealed.keeper.start(Waits(sealed))
     await entered.wait()
-    ending = asyncio.ensure_future(sealed.keeper.stop_opening())
+    ending = asyncio.ensure_future(sealed.keeper.stop_auto_unseal())
     for _ in range(10):
         await asyncio.sleep(0)
     assert not ending.done()

@@ -7,7 +7,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from strongroom_node.core.ceremonies import endpoints
-from strongroom_node.core.ceremonies.bodies import ShareBody, read_body
+from strongroom_node.core.ceremonies.bodies import ShareBody, parse_body
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError, UnsupportedOperation
 
 
@@ -37,14 +37,14 @@ async def test_an_update_needs_its_key_whatever_the_method(opened):
 
 
 def test_bodies_are_read_as_go_reads_them():
-    body = read_body(ShareBody, {"Key": "abc", "NONCE": None, "unknown": [1]})
+    body = parse_body(ShareBody, {"Key": "abc", "NONCE": None, "unknown": [1]})
     assert (body.key, body.nonce) == ("abc", "")
     assert "abc" not in repr(body)
 
 
 def test_a_refused_body_does_not_repeat_what_was_sent():
     with pytest.raises(BadRequest) as refused:
-        read_body(ShareBody, {"key": ["secret-share"]})
+        parse_body(ShareBody, {"key": ["secret-share"]})
     assert "secret-share" not in str(refused.value)
     assert refused.value.__cause__ is None
 
@@ -79,7 +79,7 @@ async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):
     method = data.draw(st.sampled_from(["GET", "POST", "PUT", "DELETE"]))
     body = data.draw(JSON | st.dictionaries(NAMES, JSON | st.integers(0, 300), max_size=5))
     try:
-        result = await endpoints.answer(opened.keeper, method, path, body)
+        result = await endpoints.handle_ceremony_request(opened.keeper, method, path, body)
     except RequestError:
         result = None
     assert result is None or isinstance(result, dict)
@@ -92,8 +92,8 @@ async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):
 async def test_a_stranger_does_not_end_what_begins_at_the_same_moment(opened, path, wish):
     """Both ask before either has its turn."""
     _, refusal = await asyncio.gather(
-        endpoints.answer(opened.keeper, "PUT", f"sys/{path}", wish, is_entitled=True),
-        endpoints.answer(opened.keeper, "DELETE", f"sys/{path}"),
+        endpoints.handle_ceremony_request(opened.keeper, "PUT", f"sys/{path}", wish, is_entitled=True),
+        endpoints.handle_ceremony_request(opened.keeper, "DELETE", f"sys/{path}"),
         return_exceptions=True,
     )
     assert isinstance(refusal, PermissionDenied)

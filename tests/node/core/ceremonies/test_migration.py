@@ -137,7 +137,7 @@ async def test_afterwards_the_ceremonies_work(place, harness):
         rekey = await harness.ask("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1})
         assert (await harness.ask("PUT", "rekey/update", {"key": made["keys"][0], "nonce": rekey["nonce"]}))["complete"]
         place.services[place.target].rotate()
-        await harness.keeper.watch.look()
+        await harness.keeper.watch.check_health()
         place.services[place.target].versions[0] = None  # all is under the new version
     await harness.keeper.seal()
     assert (await harness.unseal(*place.keys[1:]))["sealed"] is False
@@ -297,10 +297,10 @@ async def test_a_node_that_may_not_write_opens_and_moves_the_store_when_it_may(p
     monkeypatch.setattr(place.store.group, "admit", refuse)
     status = await harness.unseal(*place.keys[:2], migrate=True)
     assert (status["sealed"], status["migration"]) == (False, True)
-    await harness.keeper.tend()
+    await harness.keeper.maintain_seal()
     assert (await harness.status())["migration"] is True
     monkeypatch.undo()
-    await harness.keeper.tend()  # as when it becomes active
+    await harness.keeper.maintain_seal()  # as when it becomes active
     assert (await harness.status())["migration"] is False
     await harness.keeper.stop()
     assert await place.opens(place.target)
@@ -318,7 +318,7 @@ async def test_what_a_standby_prepared_is_dropped_if_another_node_was_faster(pla
     place.store.barrier.seal()
     await faster.unseal(*place.keys[:2], migrate=True)
     index = place.store.applied_index
-    await harness.keeper.tend()
+    await harness.keeper.maintain_seal()
     assert place.store.applied_index == index
     await faster.keeper.stop()
     await harness.keeper.stop()
@@ -388,7 +388,7 @@ async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_noth
 
     second.decrypt = late
     async with asyncio.TaskGroup() as group:
-        asking = group.create_task(harness.keeper.custody.find_guard())
+        asking = group.create_task(harness.keeper.custody.resolve_active_seal())
         await entered.wait()
         second.decrypt = decrypt
         await harness.unseal(*place.keys[:2], migrate=True)

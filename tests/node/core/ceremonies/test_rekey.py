@@ -205,7 +205,7 @@ async def test_shares_for_people_and_their_backup(opened, person):
     assert started["backup"] is True
     done = await give(opened, started["nonce"], *opened.keys[:3])
     assert done["pgp_fingerprints"] == [person.fingerprint] * 2
-    backup = opened.keeper.rekey.backup()
+    backup = opened.keeper.rekey.read_backup()
     assert backup == {
         "nonce": started["nonce"],
         "keys": {person.fingerprint: done["keys"]},
@@ -214,12 +214,12 @@ async def test_shares_for_people_and_their_backup(opened, person):
     shares = [person.read(base64.b64decode(key)).decode() for key in done["keys_base64"]]
     await opened.keeper.seal()
     with pytest.raises(Sealed):
-        opened.keeper.rekey.backup()
+        opened.keeper.rekey.read_backup()
     assert (await opened.unseal(*shares))["sealed"] is False
     await opened.keeper.rekey.delete_backup()
     await opened.keeper.rekey.delete_backup()
     with pytest.raises(BadRequest, match="no backed-up keys found"):
-        opened.keeper.rekey.backup()
+        opened.keeper.rekey.read_backup()
 
 
 async def test_ceremonies_answer_only_while_unsealed(harness):

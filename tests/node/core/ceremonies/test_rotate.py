@@ -4,30 +4,30 @@ import re
 
 import pytest
 
-from strongroom_node.core.ceremonies.rotate import configure_rotation, key_status, rotate, rotation_config
+from strongroom_node.core.ceremonies.rotate import configure_rotation, get_key_status, get_rotation_config, rotate_key
 from strongroom_node.sdk.errors import BadRequest, Sealed
 
 
 async def test_rotation_adds_a_term_and_old_data_opens(opened):
     await opened.write(b"kept")
-    before = key_status(opened.store.barrier)
+    before = get_key_status(opened.store.barrier)
     assert set(before) == {"term", "install_time", "encryptions"}
     assert before["term"] == 1
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z", before["install_time"])
-    assert await rotate(opened.store.barrier) == 2
-    assert key_status(opened.store.barrier)["term"] == 2
+    assert await rotate_key(opened.store.barrier) == 2
+    assert get_key_status(opened.store.barrier)["term"] == 2
     assert opened.read() == b"kept"
 
 
 async def test_the_configuration_changes_only_where_it_is_told_to(opened):
     barrier = opened.store.barrier
-    assert rotation_config(barrier) == {"enabled": True, "interval": 0, "max_operations": 3_865_470_566}
+    assert get_rotation_config(barrier) == {"enabled": True, "interval": 0, "max_operations": 3_865_470_566}
     await configure_rotation(barrier, interval="25h")
     await configure_rotation(barrier, max_operations=1_000_000)
     await configure_rotation(barrier, enabled=False)
-    assert rotation_config(barrier) == {"enabled": False, "interval": "25h0m0s", "max_operations": 1_000_000}
+    assert get_rotation_config(barrier) == {"enabled": False, "interval": "25h0m0s", "max_operations": 1_000_000}
     await configure_rotation(barrier, interval=0)
-    assert rotation_config(barrier)["interval"] == 0
+    assert get_rotation_config(barrier)["interval"] == 0
 
 
 @pytest.mark.parametrize(
@@ -42,19 +42,19 @@ async def test_the_configuration_changes_only_where_it_is_told_to(opened):
     ],
 )
 async def test_bad_configurations_are_refused(opened, change, message):
-    before = rotation_config(opened.store.barrier)
+    before = get_rotation_config(opened.store.barrier)
     with pytest.raises(BadRequest) as refused:
         await configure_rotation(opened.store.barrier, **change)
     assert refused.value.messages[0].startswith(message)
-    assert rotation_config(opened.store.barrier) == before
+    assert get_rotation_config(opened.store.barrier) == before
 
 
 async def test_a_sealed_barrier_tells_nothing(harness):
     with pytest.raises(Sealed):
-        key_status(harness.store.barrier)
+        get_key_status(harness.store.barrier)
     with pytest.raises(Sealed):
-        rotation_config(harness.store.barrier)
+        get_rotation_config(harness.store.barrier)
     with pytest.raises(Sealed):
-        await rotate(harness.store.barrier)
+        await rotate_key(harness.store.barrier)
     with pytest.raises(Sealed):
         await configure_rotation(harness.store.barrier, enabled=False)

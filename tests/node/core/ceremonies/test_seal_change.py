@@ -52,8 +52,8 @@ def read_records(node):
 
 async def submit(node, *keys):
     change = node.keeper.seal_change
-    nonce = change.status()["nonce"]
-    return [await change.update(bytes.fromhex(key), nonce) for key in keys][-1]
+    nonce = change.get_status()["nonce"]
+    return [await change.submit_share(bytes.fromhex(key), nonce) for key in keys][-1]
 
 
 async def change_seal(node, seal, keys=None, skip_nodes=()):
@@ -111,7 +111,7 @@ async def test_all_nodes_move_to_the_new_seal_in_one_commit(node, standby, new_s
 async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_key(node):
     await node.keeper.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
     await change_seal(node, create_seal())
-    assert not node.keeper.rekey.status()["started"]
+    assert not node.keeper.rekey.get_status()["started"]
 
 
 async def test_a_shamir_cluster_moves_to_auto_unseal(opened):
@@ -144,15 +144,15 @@ async def test_a_repeated_key_or_a_wrong_nonce_does_not_count(node):
     with pytest.raises(BadRequest, match="already been provided"):
         await submit(node, node.keys[0])
     with pytest.raises(BadRequest, match="incorrect nonce"):
-        await node.keeper.seal_change.update(bytes.fromhex(node.keys[1]), "other")
-    assert node.keeper.seal_change.status()["progress"] == 1
+        await node.keeper.seal_change.submit_share(bytes.fromhex(node.keys[1]), "other")
+    assert node.keeper.seal_change.get_status()["progress"] == 1
 
 
 async def test_a_reload_cancels_the_attempt(node):
     status, _ = await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
     node.keeper.stage_seal(NEW_SEALS["same-kind"]())
     with pytest.raises(BadRequest, match="no seal change is in progress"):
-        await node.keeper.seal_change.update(bytes.fromhex(node.keys[1]), status["nonce"])
+        await node.keeper.seal_change.submit_share(bytes.fromhex(node.keys[1]), status["nonce"])
 
 
 async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_harness):
@@ -250,7 +250,7 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
     node.keeper.stage_seal(seal)
     await node.keeper.staged.adopt_if_current()
     assert node.keeper.custody.seal is seal
-    await node.keeper.watch.look()
+    await node.keeper.watch.check_health()
     assert (node.keeper.seal_unreachable_seconds, read_records(node)) == (0, before)
 
 
@@ -272,10 +272,10 @@ async def test_the_verifier_stays_current(node, old_kms, event):
     old_kms.failure = None
     if event == "upgrade":
         await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
-        await node.keeper.tend()
+        await node.keeper.maintain_seal()
     elif event == "kms-rotation":
         old_kms.rotate()
-        await node.keeper.watch.look()
+        await node.keeper.watch.check_health()
     else:
         path = "rekey" if event == "root-rekey" else "rekey-recovery-key"
         nonce = (await node.ask("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
@@ -287,10 +287,10 @@ async def test_the_verifier_stays_current(node, old_kms, event):
 
 async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_verifier_later(node, old_kms):
     await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
-    await node.keeper.tend_when_elected()
+    await node.keeper.maintain_seal_when_elected()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
     old_kms.failure = None
-    await node.keeper.watch.look()
+    await node.keeper.watch.check_health()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is not None
 
 
@@ -305,7 +305,7 @@ async def test_a_planted_verifier_is_not_trusted(node):
 async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms):
     old_kms.failure = None
     custody = node.keeper.custody
-    records = await custody.wrap_recovery(custody.seal, b"n" * 32, custody.authority(), b"")
+    records = await custody.build_recovery_records(custody.seal, b"n" * 32, custody.read_share_plan(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = GONE
     with pytest.raises(Unavailable, match="the seal cannot be reached"):

@@ -6,7 +6,11 @@ from support.ceremonies import CeremonyHarness
 from support.fake_kms import FakeKMS
 
 from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
-from strongroom_node.core.ceremonies.seal_health import HEALTHY_SECONDS, UNHEALTHY_SECONDS, SealWatch
+from strongroom_node.core.ceremonies.seal_health import (
+    HEALTHY_INTERVAL_SECONDS,
+    UNHEALTHY_INTERVAL_SECONDS,
+    SealHealthMonitor,
+)
 from strongroom_storage.errors import LogFailed, NotActive
 from strongroom_storage.seal.errors import SealUnavailable
 from strongroom_storage.seal.wrapped import read_wrapped_key
@@ -36,16 +40,16 @@ def key_ids(harness):
 
 async def test_absence_is_told_once_and_counted(service, harness):
     watch = harness.keeper.watch
-    assert await watch.look() == HEALTHY_SECONDS
+    assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
     service.failure = SealUnavailable("connection refused")
     with capture_logs() as logs:
-        assert await watch.look() == UNHEALTHY_SECONDS
+        assert await watch.check_health() == UNHEALTHY_INTERVAL_SECONDS
         harness.time += 60
-        assert await watch.look() == UNHEALTHY_SECONDS
+        assert await watch.check_health() == UNHEALTHY_INTERVAL_SECONDS
         harness.time += 30
         assert harness.keeper.seal_unreachable_seconds == 90
         service.failure = None
-        assert await watch.look() == HEALTHY_SECONDS
+        assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
     assert harness.keeper.seal_unreachable_seconds == 0
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("warning", "seal is not healthy"),
@@ -59,10 +63,10 @@ async def test_keys_under_a_rotated_key_are_wrapped_anew_in_one_commit(service, 
     assert key_ids(harness) == {"key:v1"}
     service.rotate()
     before = harness.store.applied_index
-    assert await harness.keeper.watch.look() == HEALTHY_SECONDS
+    assert await harness.keeper.watch.check_health() == HEALTHY_INTERVAL_SECONDS
     assert key_ids(harness) == {"key:v2"}
     assert harness.store.applied_index == before + 1
-    await harness.keeper.watch.look()
+    await harness.keeper.watch.check_health()
     assert harness.store.applied_index == before + 1
     service.versions[0] = service.versions[1]  # the old version is gone
     await harness.keeper.stop()
@@ -79,7 +83,7 @@ async def test_a_start_after_a_rotation_wraps_anew_too(service, harness):
     service.rotate()
     again = CeremonyHarness(seal=service.seal(), store=harness.store)
     await again.keeper.start()
-    await again.keeper.watch.look()
+    await again.keeper.watch.check_health()
     assert key_ids(harness) == {"key:v2"}
     await again.keeper.stop()
 
@@ -90,10 +94,10 @@ async def test_a_standby_leaves_it_to_the_active_node(service, harness, monkeypa
 
     service.rotate()
     monkeypatch.setattr(harness.store.group, "admit", refuse)
-    assert await harness.keeper.watch.look() == HEALTHY_SECONDS
+    assert await harness.keeper.watch.check_health() == HEALTHY_INTERVAL_SECONDS
     assert key_ids(harness) == {"key:v1"}
     monkeypatch.undo()
-    await harness.keeper.tend()  # as when it becomes active
+    await harness.keeper.maintain_seal()  # as when it becomes active
     assert key_ids(harness) == {"key:v2"}
 
 
@@ -102,12 +106,12 @@ async def test_what_cannot_be_done_now_is_tried_again_soon(service):
         raise LogFailed("disk full")
 
     with capture_logs() as logs:
-        assert await SealWatch(service.seal(), tend).look() == UNHEALTHY_SECONDS
+        assert await SealHealthMonitor(service.seal(), tend).look() == UNHEALTHY_INTERVAL_SECONDS
     assert [entry["event"] for entry in logs] == ["stored keys were not wrapped anew"]
 
 
 async def test_a_sealed_node_is_not_tended(service, harness):
     service.rotate()
     await harness.keeper.seal()
-    await harness.keeper.watch.look()
+    await harness.keeper.watch.check_health()
     assert key_ids(harness) == {"key:v1"}

@@ -227,7 +227,7 @@ async def test_the_previous_key_opens_and_the_current_one_takes_over(opened_stat
     both = CeremonyHarness("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
     await both.keeper.start()
     assert not both.keeper.is_sealed
-    await both.keeper.watch.look()
+    await both.keeper.watch.check_health()
     store.barrier.seal()
     only_new = CeremonyHarness("static", rotated, store)
     await only_new.keeper.start()
@@ -257,7 +257,7 @@ async def test_another_kind_of_seal_is_refused_by_name(opened_static):
         CeremonyHarness(seal=FakeKMS().seal(), store=opened_static.store),
     ):
         with pytest.raises(SealConfigInvalid, match=message):
-            harness.keeper.custody.check_kind()
+            harness.keeper.custody.check_seal_type()
         with pytest.raises(SealConfigInvalid, match=message):
             await harness.keeper.start()
         with pytest.raises(Internal, match=message):

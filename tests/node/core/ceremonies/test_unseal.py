@@ -7,9 +7,9 @@ import pytest
 from support.ceremonies import STATIC, CeremonyHarness, forged_beside
 
 from strongroom_node.core.ceremonies import seal_manager
-from strongroom_node.core.ceremonies.migration import Migration
-from strongroom_node.core.ceremonies.root_key_store import Custody
-from strongroom_node.core.ceremonies.unseal import Unsealing
+from strongroom_node.core.ceremonies.migration import SealMigration
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.unseal import ShareUnsealer
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.seal.shares import decode_share
 
@@ -23,7 +23,7 @@ class Invitation:
     refusal: Exception | None = None
 
     def __post_init__(self):
-        self.seal_kind, self.plan, self.wrapped_join_key = self.member.keeper.custody.join_record()
+        self.seal_kind, self.plan, self.wrapped_join_key = self.member.keeper.custody.build_join_record()
 
     async def enter(self, join_key):
         assert len(join_key.reveal()) == 32
@@ -33,8 +33,8 @@ class Invitation:
 
 
 def unsealing_of(harness):
-    custody = Custody(harness.store.barrier, harness.seal)
-    return Unsealing(custody, Migration(custody))
+    custody = RootKeyStore(harness.store.barrier, harness.seal)
+    return ShareUnsealer(custody, SealMigration(custody))
 
 
 @pytest.fixture
@@ -54,18 +54,18 @@ async def static_newcomer():
 async def test_an_invited_node_asks_for_the_shares_of_the_cluster(opened, newcomer):
     unsealing = unsealing_of(newcomer)
     with pytest.raises(BadRequest, match="not initialized"):
-        await unsealing.take(decode_share(opened.keys[0]), migrate=False)
-    assert await unsealing.welcome(Invitation(opened, newcomer)) is None
+        await unsealing.submit_share(decode_share(opened.keys[0]), migrate=False)
+    assert await unsealing.accept_invitation(Invitation(opened, newcomer)) is None
     assert unsealing.is_invited
-    assert unsealing.status() == {"t": 3, "n": 5, "progress": 0, "nonce": ""}
+    assert unsealing.get_status() == {"t": 3, "n": 5, "progress": 0, "nonce": ""}
 
     for share in opened.keys[:2]:
-        assert await unsealing.take(decode_share(share), migrate=False) is None
+        assert await unsealing.submit_share(decode_share(share), migrate=False) is None
     with pytest.raises(BadRequest, match="invalid key"):
-        await unsealing.take(decode_share(forged_beside(*opened.keys[:2])), migrate=False)
+        await unsealing.submit_share(decode_share(forged_beside(*opened.keys[:2])), migrate=False)
     assert unsealing.is_invited
 
-    found = [await unsealing.take(decode_share(share), migrate=False) for share in opened.keys[:3]]
+    found = [await unsealing.submit_share(decode_share(share), migrate=False) for share in opened.keys[:3]]
     assert found == [None, None, opened.store.barrier.keys.root_key()]
     assert not unsealing.is_invited
 
@@ -74,18 +74,18 @@ async def test_a_seal_that_opens_by_itself_enters_at_once(opened_static, static_
     unsealing = unsealing_of(static_newcomer)
     full = Invitation(opened_static, static_newcomer, Unavailable("no room"))
     with pytest.raises(Unavailable):
-        await unsealing.welcome(full)
+        await unsealing.accept_invitation(full)
     assert not unsealing.is_invited  # it may ask again, or be initialized
     full.refusal = None
-    assert await unsealing.welcome(full) == opened_static.store.barrier.keys.root_key()
+    assert await unsealing.accept_invitation(full) == opened_static.store.barrier.keys.root_key()
 
 
 async def test_a_cluster_with_another_kind_of_seal_is_refused(opened, static_newcomer):
     unsealing = unsealing_of(static_newcomer)
     with pytest.raises(BadRequest, match='sealed with "shamir"'):
-        await unsealing.welcome(Invitation(opened, static_newcomer))
+        await unsealing.accept_invitation(Invitation(opened, static_newcomer))
     assert not unsealing.is_invited
-    assert unsealing.status()["t"] == 0
+    assert unsealing.get_status()["t"] == 0
 
 
 class Unreachable(Invitation):
@@ -101,24 +101,24 @@ class Unreachable(Invitation):
 
 
 async def test_who_waits_for_the_data_of_a_cluster_is_answered_and_can_stop_the_node(opened, newcomer, monkeypatch):
-    monkeypatch.setattr(seal_manager, "JOINING_SECONDS_MAX", 0.05)
-    await newcomer.keeper.welcome(Unreachable(opened, newcomer))
+    monkeypatch.setattr(seal_manager, "JOIN_TIMEOUT_SECONDS", 0.05)
+    await newcomer.keeper.accept_invitation(Unreachable(opened, newcomer))
     status = await newcomer.unseal(*opened.keys[:3])
     assert (status["sealed"], status["progress"]) == (True, 0)
     async with asyncio.timeout(30):
-        await newcomer.keeper.stop_opening()
+        await newcomer.keeper.stop_auto_unseal()
 
 
 async def test_a_share_that_comes_before_the_invitation_waits_for_it(opened, newcomer):
     newcomer.keeper.asks_to_join = True
     given = asyncio.create_task(newcomer.unseal(opened.keys[0]))
     await asyncio.sleep(0)
-    await newcomer.keeper.welcome(Invitation(opened, newcomer))
+    await newcomer.keeper.accept_invitation(Invitation(opened, newcomer))
     assert (await given)["progress"] == 1
 
 
 async def test_who_waits_for_an_invitation_in_vain_is_told_so(opened, newcomer, monkeypatch):
-    monkeypatch.setattr(seal_manager, "INVITING_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(seal_manager, "INVITATION_TIMEOUT_SECONDS", 0.01)
     await newcomer.store.start()
     newcomer.keeper.asks_to_join = True
     with pytest.raises(BadRequest, match="not initialized, and no member of a cluster has invited this node yet"):

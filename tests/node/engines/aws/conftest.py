@@ -54,7 +54,7 @@ async def node(aws, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
     monkeypatch.setattr("strongroom_node.sdk.aws.RETRY_DELAY_SECONDS", 0.001)
     async with running_node() as made:
-        made.core.parts.plugins.provide(ENGINE)
+        made.core.parts.plugins.register(ENGINE)
         await made.ask("update", "sys/mounts/aws", type="aws")
         await made.ask("update", "aws/config/root", access_key="AKIAIOSFODNN7EXAMPLE", secret_key="wJalr/K7M")
         yield made

@@ -50,7 +50,7 @@ async def test_what_statements_commit_by_themselves_is_removed_after_a_failure(n
     await node.ask("update", "database/roles/half", db_name="pg", creation_statements=half)
     assert 'role "nobody_here" does not exist' in str(await node.refusal("read", "database/creds/half"))
     node.time += 61
-    await node.core.parts.expiration.sweep()
+    await node.core.parts.expiration.revoke_all_due()
     assert ask(USERS) == []
 
 
@@ -114,7 +114,7 @@ async def test_no_user_of_another_lease_is_removed(node, ask, postgres):
     first = await node.ask("read", "database/creds/readonly")
     assert "already exists" in str(await node.refusal("read", "database/creds/readonly"))
     node.time += 61
-    await node.core.parts.expiration.sweep()
+    await node.core.parts.expiration.revoke_all_due()
     assert ask(USERS) == [("v-always-the-same",)]
     await revoke(node, first)
     assert ask(USERS) == []

@@ -267,7 +267,7 @@ async def test_nobody_empties_an_external_group_by_hand(identity):
     group = await make(identity, "group", name="x", type="external", member_entity_ids=[])
     await make(identity, "group-alias", name="admins", mount_accessor=LDAP.accessor, canonical_id=group)
     await identity.request("update", f"group/id/{group}", {"member_entity_ids": [], "policies": ["p"]})
-    entity = await identity.engine.store.ensure_login(LDAP, "ann", group_aliases=["admins"])
+    entity = await identity.engine.store.ensure_entity(LDAP, "ann", group_aliases=["admins"])
     with pytest.raises(BadRequest, match="member entities can't be set manually for external groups"):
         await identity.request("update", f"group/id/{group}", {"member_entity_ids": []})
     assert (await identity.body("read", f"group/id/{group}"))["member_entity_ids"] == [entity]

@@ -77,7 +77,7 @@ def test_a_message_that_is_passed_on_has_its_body(body, framing):
     sent = start + (framing % (len(body), body) if b"%" in framing else framing + chunks + b"0\r\n\r\n")
     near, far = MessageReader(), MessageReader()
     near.add(sent)
-    head = near.read(1000, 1000)
+    head = near.read_message(1000, 1000)
     far.add(serialize_request(head, near.body))
     assert far.read(1000, 1000).method == "GET"
     assert (far.body, far.waiting) == (body, 0)

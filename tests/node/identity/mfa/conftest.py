@@ -3,7 +3,7 @@
 import pytest
 from support.authenticator import Authenticator
 
-from strongroom_node.identity.mfa.gate import Person
+from strongroom_node.identity.mfa.gate import LoginUser
 from strongroom_node.identity.mfa.records import TOTPSettings
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.totp import TOTP
@@ -18,7 +18,7 @@ def mfa(identity):
 
 @pytest.fixture
 def person():
-    return Person(IdentityContext(id=ANN, name="ann"), "203.0.113.9")
+    return LoginUser(IdentityContext(id=ANN, name="ann"), "203.0.113.9")
 
 
 @pytest.fixture

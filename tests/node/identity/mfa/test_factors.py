@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongroom_node.identity.mfa.factors import from_headers, from_payload, passcode_of
-from strongroom_node.identity.mfa.services.service import FactorRefused
+from strongroom_node.identity.mfa.factors import get_passcode, parse_headers, parse_payload
+from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -21,18 +21,18 @@ from strongroom_node.sdk.errors import BadRequest
     ],
 )
 def test_headers(headers, factors):
-    assert from_headers(headers) == factors
+    assert parse_headers(headers) == factors
 
 
 def test_payloads():
-    assert from_payload({"a": ["123456"], "b": [""], "c": []}) == {"a": ("123456",), "b": (), "c": ()}
+    assert parse_payload({"a": ["123456"], "b": [""], "c": []}) == {"a": ("123456",), "b": (), "c": ()}
     for payload in ({"a": "123456"}, {"a": [1]}, {"a": None}):
         with pytest.raises(BadRequest, match="invalid mfa payload"):
-            from_payload(payload)
+            parse_payload(payload)
 
 
 def test_one_passcode_a_request():
-    assert passcode_of(()) == ""
-    assert passcode_of(("passcode=1",)) == passcode_of(("1",)) == "1"
-    with pytest.raises(FactorRefused, match="multiple passcodes"):
-        passcode_of(("1", "2"))
+    assert get_passcode(()) == ""
+    assert get_passcode(("passcode=1",)) == get_passcode(("1",)) == "1"
+    with pytest.raises(FactorRejected, match="multiple passcodes"):
+        get_passcode(("1", "2"))

@@ -6,9 +6,9 @@ import pytest
 from support.fake_factors import FakeDuo
 from support.mounted import a_mount
 
-from strongroom_node.identity.mfa.gate import SERVICE_TRIES_MAX, Gate, demanded
+from strongroom_node.identity.mfa.gate import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement
-from strongroom_node.identity.mfa.services.service import Outside
+from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.sdk.errors import PermissionDenied
 
 LDAP = a_mount("ldap", is_auth=True)
@@ -25,7 +25,7 @@ def duo(clock):
 
 @pytest.fixture
 def gate(mfa, clock, duo):
-    return Gate(mfa, Outside(now=clock, ask=duo.ask))
+    return MFAValidator(mfa, ServiceEnvironment(now=clock, ask=duo.ask))
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ async def push(mfa):
     ],
 )
 def test_whose_logins(whom, is_demanded):
-    found = demanded([enforcing("m", **whom)], LDAP, ("ann", "merged", "group"))
+    found = match_enforcements([enforcing("m", **whom)], LDAP, ("ann", "merged", "group"))
     assert bool(found) is is_demanded
 
 
@@ -54,7 +54,7 @@ async def test_a_passcode_is_good_once(gate, person, phone, clock):
     method, app = phone
 
     async def enter(passcode):
-        await gate.require([enforcing(method)], person, {method: (passcode,)})
+        await gate.validate([enforcing(method)], person, {method: (passcode,)})
 
     before, present = app.passcode(steps=-1), app.passcode()
     await enter(present)
@@ -67,7 +67,7 @@ async def test_a_passcode_is_good_once(gate, person, phone, clock):
 
 async def test_of_many_at_once_one_gets_through(gate, person, phone):
     method, app = phone
-    tries = [gate.require([enforcing(method)], person, {method: (app.passcode(),)}) for _ in range(5)]
+    tries = [gate.validate([enforcing(method)], person, {method: (app.passcode(),)}) for _ in range(5)]
     results = await asyncio.gather(*tries, return_exceptions=True)
     assert results.count(None) == 1
 
@@ -76,7 +76,7 @@ async def test_guessing_is_slowed_down(gate, person, phone, clock):
     method, app = phone
 
     async def enter(passcode):
-        await gate.require([enforcing(method)], person, {"phone": (passcode,)})
+        await gate.validate([enforcing(method)], person, {"phone": (passcode,)})
 
     for _ in range(5):
         with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
@@ -100,31 +100,31 @@ async def test_each_enforcement_is_satisfied_by_one_method(gate, person, phone, 
     method, app = phone
     both, other = enforcing(method, push, name="both"), enforcing(method, name="other")
     with pytest.raises(PermissionDenied, match="enforcement other"):
-        await gate.require([both, other], person, {push: ()})
-    await gate.require([both, other], person, {method: (app.passcode(),)})
+        await gate.validate([both, other], person, {push: ()})
+    await gate.validate([both, other], person, {method: (app.passcode(),)})
     assert len(duo.asked) == 2
     with pytest.raises(PermissionDenied, match="failed to find MFA credentials"):
-        await gate.require([both], person, {})
+        await gate.validate([both], person, {})
 
 
 async def test_a_device_is_not_asked_over_and_over(gate, person, push, duo):
     duo.people["ann"] = "no"
-    for _ in range(SERVICE_TRIES_MAX):
+    for _ in range(SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="not confirmed"):
-            await gate.require([enforcing(push)], person, {push: ()})
+            await gate.validate([enforcing(push)], person, {push: ()})
     asked = len(duo.asked)
     with pytest.raises(PermissionDenied, match="try again"):
-        await gate.require([enforcing(push)], person, {push: ()})
+        await gate.validate([enforcing(push)], person, {push: ()})
     assert len(duo.asked) == asked
 
 
 async def test_a_service_that_is_away_is_nobodys_fault(gate, person, push, duo):
     duo.is_away = True
-    for _ in range(2 * SERVICE_TRIES_MAX):
+    for _ in range(2 * SERVICE_ATTEMPTS_MAX):
         with pytest.raises(PermissionDenied, match="cannot be asked: cannot connect"):
-            await gate.require([enforcing(push)], person, {push: ()})
+            await gate.validate([enforcing(push)], person, {push: ()})
     duo.is_away = False
-    await gate.require([enforcing(push)], person, {push: ()})
+    await gate.validate([enforcing(push)], person, {push: ()})
 
 
 async def test_names_at_the_service(gate, mfa, person, duo):
@@ -135,7 +135,7 @@ async def test_names_at_the_service(gate, mfa, person, duo):
         method = await mfa.put_method("", "", settings)
         duo.people = {who: "yes"}
         if who:
-            await gate.require([enforcing(method)], person, {method: ()})
+            await gate.validate([enforcing(method)], person, {method: ()})
         else:
             with pytest.raises(PermissionDenied, match="no value"):
-                await gate.require([enforcing(method)], person, {method: ()})
+                await gate.validate([enforcing(method)], person, {method: ()})

@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 
-from strongroom_node.identity.mfa.pending import WAIT_SECONDS_MAX, PendingLogins
+from strongroom_node.identity.mfa.pending import PENDING_TTL_SECONDS, PendingLogins
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
 
@@ -33,7 +33,7 @@ async def test_one_is_taken_once(mfa):
         internal={"a": [1]},
         token=TokenParams(policies=("p",), ttl=9),
     )
-    made = await logins.keep(login, "e", **WHERE)
+    made = await logins.store(login, "e", **WHERE)
     kept = PendingLogins(mfa).get(made)
     assert (kept.login, kept.entity_id, kept.changes) == (login, "e", {"config": 7})
     taken = await asyncio.gather(*(logins.take(made) for _ in range(3)))
@@ -49,7 +49,7 @@ async def test_the_first_release_and_this_one_read_the_same_record(mfa, clock):
     login = Login(
         records=(), display_name="ldap-ann", metadata={"username": "ann"}, internal={"password": "p"}, token=token
     )
-    made = await logins.keep(login, "e", **WHERE)
+    made = await logins.store(login, "e", **WHERE)
     recorded = msgspec.msgpack.decode(RECORDED)
     stored = msgspec.msgpack.decode(mfa.view.get(f"login/{made}"))
     used = recorded["auth"].keys() & stored["auth"].keys()
@@ -64,11 +64,11 @@ async def test_the_first_release_and_this_one_read_the_same_record(mfa, clock):
 
 async def test_they_end_and_are_cleared_away(mfa, clock):
     logins = PendingLogins(mfa)
-    old = [await logins.keep(Login(records=()), "", **WHERE) for _ in range(3)]
-    clock.advance(WAIT_SECONDS_MAX)
+    old = [await logins.store(Login(records=()), "", **WHERE) for _ in range(3)]
+    clock.advance(PENDING_TTL_SECONDS)
     assert logins.get(old[0]) is None
     assert await logins.take(old[0]) is None
-    new = await logins.keep(Login(records=()), "", **WHERE)
+    new = await logins.store(Login(records=()), "", **WHERE)
     assert mfa.view.list_page("login") == [new]
 
 

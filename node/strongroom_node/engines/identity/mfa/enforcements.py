@@ -17,7 +17,7 @@ _WHOM: Final = ("auth_method_accessors", "auth_method_types", "identity_group_id
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an enforcement by name."""
-    found = engine.store.mfa.enforcement(request.fields["name"])
+    found = engine.store.mfa.get_enforcement(request.fields["name"])
     return None if found is None else Response(data=found.describe())
 
 
@@ -41,9 +41,9 @@ def _validate_targets(engine: IdentityEngine, given: Mapping[str, tuple[str, ...
         raise BadRequest("one of the auth method accessors provided is invalid")
     if not set(engine.auth_types()).issuperset(given["auth_method_types"]):
         raise BadRequest("one of the auth method types provided is invalid")
-    if any(store.group(group_id) is None for group_id in given["identity_group_ids"]):
+    if any(store.get_group(group_id) is None for group_id in given["identity_group_ids"]):
         raise BadRequest("one of the provided group ids doesn't exist")
-    if any(store.entity(entity_id) is None for entity_id in given["identity_entity_ids"]):
+    if any(store.get_entity(entity_id) is None for entity_id in given["identity_entity_ids"]):
         raise BadRequest("one of the provided entity ids doesn't exist")
 
 
@@ -55,7 +55,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List enforcement names, with the settings of each."""
-    found = engine.store.mfa.enforcements()
+    found = engine.store.mfa.list_enforcements()
     return listing([one.name for one in found], {one.name: one.describe() for one in found})
 
 

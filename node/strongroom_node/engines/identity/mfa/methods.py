@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, checked_name
 from strongroom_node.engines.identity.mfa.settings import FIELDS, READERS
-from strongroom_node.identity.mfa.records import Method
+from strongroom_node.identity.mfa.records import MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
@@ -17,29 +17,29 @@ from strongroom_node.sdk.response import Response, listing
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an MFA method of any type by ID."""
-    method = engine.store.mfa.method(request.fields["method_id"])
+    method = engine.store.mfa.get_method(request.fields["method_id"])
     return None if method is None else Response(data=method.describe())
 
 
 async def list_all(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List the IDs of all MFA methods, with the settings of each."""
-    return _build_listing(engine.store.mfa.methods())
+    return _build_listing(engine.store.mfa.list_methods())
 
 
-def _build_listing(methods: list[Method]) -> Response | None:
+def _build_listing(methods: list[MFAMethod]) -> Response | None:
     return listing([method.id for method in methods], {method.id: method.describe() for method in methods})
 
 
 async def _read_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Read a method of one type. Raise BadRequest if the method has a different type."""
-    method = engine.store.mfa.method(request.fields["method_id"])
+    method = engine.store.mfa.get_method(request.fields["method_id"])
     if method is not None and method.type != kind:
         raise BadRequest(f"failed to find the method ID under MFA type {kind}.")
     return None if method is None else Response(data=method.describe())
 
 
 async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
-    return _build_listing([method for method in engine.store.mfa.methods() if method.type == kind])
+    return _build_listing([method for method in engine.store.mfa.list_methods() if method.type == kind])
 
 
 async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.identity.mfa.records import Method, TOTPSettings
+from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -31,7 +31,7 @@ async def generate_for(engine: IdentityEngine, request: Request) -> Response:
     return await _generate_secret(engine, method, _require_entity(engine, request.get("entity_id", "")))
 
 
-async def _generate_secret(engine: IdentityEngine, method: Method, entity: Entity) -> Response:
+async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: Entity) -> Response:
     """Generate a secret unless one exists. Replacing it would let a stolen token take over the second factor."""
     settings, mfa = method.settings, engine.store.mfa
     if mfa.has_secret(method.id, entity.id) or not isinstance(settings, TOTPSettings):
@@ -54,7 +54,7 @@ async def _generate_secret(engine: IdentityEngine, method: Method, entity: Entit
     return Response(data={"barcode": encode_base64(barcode), "url": url})
 
 
-def _warn_secret_exists(method: Method) -> Response:
+def _warn_secret_exists(method: MFAMethod) -> Response:
     return Response(warnings=[f'Entity already has a secret for MFA method "{method.name}"'])
 
 
@@ -65,11 +65,11 @@ async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
     return None
 
 
-def _require_totp_method(engine: IdentityEngine, request: Request) -> Method:
+def _require_totp_method(engine: IdentityEngine, request: Request) -> MFAMethod:
     method_id = request.get("method_id", "")
     if not method_id:
         raise BadRequest("missing method ID")
-    method = engine.store.mfa.method(method_id)
+    method = engine.store.mfa.get_method(method_id)
     if method is None:
         raise BadRequest(f'configuration for method ID "{method_id[:64]}" does not exist')
     if not isinstance(method.settings, TOTPSettings):
@@ -78,7 +78,7 @@ def _require_totp_method(engine: IdentityEngine, request: Request) -> Method:
 
 
 def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
-    entity = engine.store.entity(entity_id)
+    entity = engine.store.get_entity(entity_id)
     if entity is None:
         raise BadRequest("invalid entity ID" if entity_id else "missing entity ID")
     return entity

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
-from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, PingIDSettings, Settings, TOTPSettings
+from strongroom_node.identity.mfa.records import DuoSettings, MethodSettings, OktaSettings, PingIDSettings, TOTPSettings
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url
 from strongroom_node.sdk.errors import BadRequest
@@ -23,7 +23,7 @@ _HOST_CHARACTERS_MAX: Final = 260
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::\d{1,5})?")
 
 
-def read_totp(request: Request) -> Settings:
+def read_totp(request: Request) -> MethodSettings:
     """Parse TOTP settings. Raise BadRequest for values that authenticator apps cannot use."""
     issuer = _require_field(request, "issuer", "issuer must be set")
     period, key_size = int(request.get("period")), request.get("key_size")
@@ -54,7 +54,7 @@ def read_totp(request: Request) -> Settings:
     )
 
 
-def read_duo(request: Request) -> Settings:
+def read_duo(request: Request) -> MethodSettings:
     """Parse Duo settings. Raise BadRequest if they are incomplete or invalid."""
     return DuoSettings(
         secret_key=_require_field(request, "secret_key", "secret_key is empty"),
@@ -66,7 +66,7 @@ def read_duo(request: Request) -> Settings:
     )
 
 
-def read_okta(request: Request) -> Settings:
+def read_okta(request: Request) -> MethodSettings:
     """Parse Okta settings. Raise BadRequest if they are incomplete or invalid."""
     is_production = request.get("production", True)
     return OktaSettings(
@@ -78,7 +78,7 @@ def read_okta(request: Request) -> Settings:
     )
 
 
-def read_pingid(request: Request) -> Settings:
+def read_pingid(request: Request) -> MethodSettings:
     """Parse the settings file that PingID administrators download. Raise BadRequest if it is invalid."""
     encoded = _require_field(request, "settings_file_base64", "settings_file_base64 is empty")
     try:

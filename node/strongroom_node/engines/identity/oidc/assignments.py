@@ -13,7 +13,7 @@ def may_log_in(engine: IdentityEngine, entity_id: str, client: Client) -> bool:
     """Return whether the entity is active and one of the client's assignments includes it or one of its groups."""
     if not engine.store.is_active(entity_id):
         return False
-    direct, inherited = engine.store.group_ids(entity_id)
+    direct, inherited = engine.store.list_group_ids(entity_id)
     groups = {*direct, *inherited, ANY}
     assignments = (ASSIGNMENTS.get(engine.store.oidc, name) for name in client.assignments)
     return any(

@@ -108,7 +108,7 @@ def _parse_pkce_challenge(request: Request, client: Client) -> tuple[str, str]:
 
 def _authorize_entity(engine: IdentityEngine, request: Request, client: Client) -> str:
     entity_id = "" if request.auth is None else request.auth.entity_id
-    identity = engine.store.template_context(entity_id) if entity_id else None
+    identity = engine.store.get_template_context(entity_id) if entity_id else None
     if identity is None:
         raise Refusal("access_denied", "identity entity must be associated with the request")
     if not may_log_in(engine, identity.id, client):

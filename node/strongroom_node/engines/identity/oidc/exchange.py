@@ -128,7 +128,7 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: Client, now: int
 
     Raises Refusal if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
-    identity = engine.store.template_context(grant.entity_id)
+    identity = engine.store.get_template_context(grant.entity_id)
     if identity is None or not may_log_in(engine, grant.entity_id, client):
         raise Refusal("access_denied", "identity entity not authorized by client assignment")
     claims: dict[str, Any] = {}

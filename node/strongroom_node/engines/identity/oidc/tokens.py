@@ -63,7 +63,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
 async def make(engine: IdentityEngine, request: Request) -> Response | None:
     """Issue a signed identity token for the caller's entity."""
     entity_id = "" if request.auth is None else request.auth.entity_id
-    identity = engine.store.template_context(entity_id) if entity_id else None
+    identity = engine.store.get_template_context(entity_id) if entity_id else None
     if identity is None:
         raise BadRequest("no entity associated with the request's token")
     name = request.fields["name"]

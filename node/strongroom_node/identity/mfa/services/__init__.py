@@ -3,15 +3,15 @@
 from importlib import import_module
 from typing import Final
 
-from strongroom_node.identity.mfa.services.service import Confirm
+from strongroom_node.identity.mfa.services.service import FactorValidator
 
 _MODULES: Final = ("duo", "okta", "pingid")
 """One module per method type, imported on first use."""
 
 
-def confirm_for(kind: str) -> Confirm:
+def load_validator(kind: str) -> FactorValidator:
     """Return the validation function of a method type. Raise KeyError if the type is unknown."""
     if kind not in _MODULES:
         raise KeyError(kind)
-    confirm: Confirm = import_module(f"{__name__}.{kind}").confirm
+    confirm: FactorValidator = import_module(f"{__name__}.{kind}").confirm
     return confirm

@@ -13,11 +13,11 @@ from urllib.parse import quote
 
 from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_SECONDS_MAX,
-    Caller,
-    FactorRefused,
-    Outside,
-    member,
+    CONFIRM_TIMEOUT_SECONDS,
+    FactorRejected,
+    ServiceEnvironment,
+    ServiceUser,
+    get_nested,
     require_success,
 )
 
@@ -25,47 +25,47 @@ _PREAUTH: Final = "/auth/v2/preauth"
 _AUTH: Final = "/auth/v2/auth"
 
 
-async def confirm(outside: Outside, settings: DuoSettings, caller: Caller) -> None:
+async def confirm(outside: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     who = {"username": caller.username}
-    need = member(await _call_api(outside, settings, _PREAUTH, who), "response", "result")
+    need = get_nested(await _call_api(outside, settings, _PREAUTH, who), "response", "result")
     if need == "allow":
         return  # Duo's policy lets this user bypass MFA
     if need != "auth":
-        raise FactorRefused("Duo does not let this user log in, or does not know them yet")
+        raise FactorRejected("Duo does not let this user log in, or does not know them yet")
     asked = {**who, "ipaddr": caller.address}
     if caller.passcode:
         asked |= {"factor": "passcode", "passcode": caller.passcode}
     elif settings.use_passcode:
-        raise FactorRefused("MFA credentials not supplied or incorrect")
+        raise FactorRejected("MFA credentials not supplied or incorrect")
     else:
         asked |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
     asked = {name: value for name, value in asked.items() if value}
-    result = member(await _call_api(outside, settings, _AUTH, asked), "response", "result")
+    result = get_nested(await _call_api(outside, settings, _AUTH, asked), "response", "result")
     if result != "allow":
-        raise FactorRefused("the login was not confirmed at Duo")
+        raise FactorRejected("the login was not confirmed at Duo")
 
 
-async def _call_api(outside: Outside, settings: DuoSettings, path: str, fields: Mapping[str, str]) -> Any:
-    body, date = form(fields), formatdate(outside.now())
+async def _call_api(outside: ServiceEnvironment, settings: DuoSettings, path: str, fields: Mapping[str, str]) -> Any:
+    body, date = encode_form(fields), formatdate(outside.now())
     headers = {
-        "Authorization": authorization(settings, "POST", path, body, date),
+        "Authorization": build_authorization(settings, "POST", path, body, date),
         "Date": date,
         "Content-Type": "application/x-www-form-urlencoded",
     }
     url = f"https://{settings.api_hostname}{path}"
     return require_success(
-        await outside.ask("POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_SECONDS_MAX)
+        await outside.ask("POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS)
     )
 
 
-def form(fields: Mapping[str, str]) -> str:
+def encode_form(fields: Mapping[str, str]) -> str:
     """Encode form fields in the canonical form that is signed: sorted and fully percent-encoded."""
     pairs = sorted((quote(name, safe="~"), quote(value, safe="~")) for name, value in fields.items())
     return "&".join(f"{name}={value}" for name, value in pairs)
 
 
-def authorization(settings: DuoSettings, method: str, path: str, body: str, date: str) -> str:
+def build_authorization(settings: DuoSettings, method: str, path: str, body: str, date: str) -> str:
     """Return the Authorization header, with an HMAC over the date, method, host, path and fields."""
     signed = f"{date}\n{method.upper()}\n{settings.api_hostname.lower()}\n{path}\n{body}"
     # Duo's signature has always used SHA-1, which is not broken as an HMAC.

@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_SECONDS_MAX,
-    Caller,
-    FactorRefused,
-    Outside,
-    member,
+    CONFIRM_TIMEOUT_SECONDS,
+    FactorRejected,
+    ServiceEnvironment,
+    ServiceUser,
+    get_nested,
     require_success,
 )
 
@@ -21,37 +21,37 @@ _POLL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
 
 
-async def confirm(outside: Outside, settings: OktaSettings, caller: Caller) -> None:
+async def confirm(outside: ServiceEnvironment, settings: OktaSettings, caller: ServiceUser) -> None:
     """Send a push notification to the user's device and poll for the result."""
     user = await _fetch_user_id(outside, settings, caller.username)
     factors = await _call_api(outside, settings, "GET", f"users/{user}/factors")
     factor = next((_quote_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
     if not factor:
-        raise FactorRefused("this user has no device that Okta could ask")
+        raise FactorRejected("this user has no device that Okta could ask")
     verifying = f"users/{user}/factors/{factor}"
     answer = await _call_api(outside, settings, "POST", f"{verifying}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
-    transaction = quote(str(member(answer, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
-    until = outside.now() + CONFIRM_SECONDS_MAX
-    while (result := member(answer, "factorResult")) == "WAITING" and transaction and outside.now() < until:
+    transaction = quote(str(get_nested(answer, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
+    until = outside.now() + CONFIRM_TIMEOUT_SECONDS
+    while (result := get_nested(answer, "factorResult")) == "WAITING" and transaction and outside.now() < until:
         await outside.sleep(_POLL_SECONDS)
         answer = await _call_api(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
     if result != "SUCCESS":
-        raise FactorRefused("the login was not confirmed at Okta")
+        raise FactorRejected("the login was not confirmed at Okta")
 
 
-async def _fetch_user_id(outside: Outside, settings: OktaSettings, username: str) -> str:
+async def _fetch_user_id(outside: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
     found = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
     user = _quote_id(found)
     if not user:
-        raise FactorRefused("Okta does not know this user")
-    email = str(member(found, "profile", "email") or "")
+        raise FactorRejected("Okta does not know this user")
+    email = str(get_nested(found, "profile", "email") or "")
     if settings.primary_email and email.lower() != username.lower():
-        raise FactorRefused("this is not the user's primary email address")
+        raise FactorRejected("this is not the user's primary email address")
     return user
 
 
-async def _call_api(outside: Outside, settings: OktaSettings, method: str, path: str) -> Any:
+async def _call_api(outside: ServiceEnvironment, settings: OktaSettings, method: str, path: str) -> Any:
     url = f"https://{settings.org_name}.{settings.base_url}/api/v1/{path}"
     headers = {
         "Authorization": f"SSWS {settings.api_token}",
@@ -64,9 +64,9 @@ async def _call_api(outside: Outside, settings: OktaSettings, method: str, path:
 
 def _is_push(factor: Any) -> bool:
     wanted = {"factorType": "push", "provider": "OKTA", "status": "ACTIVE"}
-    return all(member(factor, name) == value for name, value in wanted.items())
+    return all(get_nested(factor, name) == value for name, value in wanted.items())
 
 
 def _quote_id(found: Any) -> str:
     """Return the ID of an Okta object, percent-encoded for use in a URL path."""
-    return quote(str(member(found, "id") or ""), safe="")
+    return quote(str(get_nested(found, "id") or ""), safe="")

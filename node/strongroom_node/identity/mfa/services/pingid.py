@@ -14,11 +14,11 @@ from joserfc.jwk import OctKey
 
 from strongroom_node.identity.mfa.records import PingIDSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_SECONDS_MAX,
-    Caller,
-    FactorRefused,
-    Outside,
-    member,
+    CONFIRM_TIMEOUT_SECONDS,
+    FactorRejected,
+    ServiceEnvironment,
+    ServiceUser,
+    get_nested,
 )
 from strongroom_node.sdk.web import WebFailed
 
@@ -27,21 +27,21 @@ _SUCCESS: Final = 200
 _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=False)
 
 
-async def confirm(outside: Outside, settings: PingIDSettings, caller: Caller) -> None:
+async def confirm(outside: ServiceEnvironment, settings: PingIDSettings, caller: ServiceUser) -> None:
     """Request a confirmation on the user's device. PingID responds once the user has swiped."""
     wanted = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
     answer = await outside.ask(
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
-        body=sign(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": wanted}),
-        seconds=CONFIRM_SECONDS_MAX,
+        body=sign_payload(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": wanted}),
+        seconds=CONFIRM_TIMEOUT_SECONDS,
     )
-    if member(open_answer(settings, answer.body), "responseBody", "errorId") != _SUCCESS:
-        raise FactorRefused("the login was not confirmed at PingID")
+    if get_nested(verify_response(settings, answer.body), "responseBody", "errorId") != _SUCCESS:
+        raise FactorRejected("the login was not confirmed at PingID")
 
 
-def _build_request_header(outside: Outside, settings: PingIDSettings) -> dict[str, Any]:
+def _build_request_header(outside: ServiceEnvironment, settings: PingIDSettings) -> dict[str, Any]:
     moment = datetime.fromtimestamp(outside.now(), UTC)
     return {
         "locale": "en",
@@ -52,14 +52,14 @@ def _build_request_header(outside: Outside, settings: PingIDSettings) -> dict[st
     }
 
 
-def sign(settings: PingIDSettings, payload: dict[str, Any]) -> bytes:
+def sign_payload(settings: PingIDSettings, payload: dict[str, Any]) -> bytes:
     """Sign a request payload as a compact JWS."""
     header = {"alg": "HS256", "org_alias": settings.org_alias, "token": settings.token}
     signed = jws.serialize_compact(header, json.dumps(payload), OctKey.import_key(settings.key), registry=_REGISTRY)
     return signed.encode()
 
 
-def open_answer(settings: PingIDSettings, body: bytes) -> Any:
+def verify_response(settings: PingIDSettings, body: bytes) -> Any:
     """Return the payload of a signed response. Raise WebFailed unless it is signed with the configured key."""
     try:
         opened = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)

@@ -8,15 +8,15 @@ from typing import Any, Final, Protocol
 
 from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
 
-CONFIRM_SECONDS_MAX: Final = 55.0
+CONFIRM_TIMEOUT_SECONDS: Final = 55.0
 """Time allowed for a user to confirm on a device. CLI clients time out after a minute."""
 
 
-class FactorRefused(Exception):
+class FactorRejected(Exception):
     """The second factor was rejected. The message is returned to the caller."""
 
 
-class Ask(Protocol):
+class SendRequest(Protocol):
     """A function that sends one HTTP request, such as `sdk.web.ask`."""
 
     async def __call__(
@@ -33,16 +33,16 @@ class Ask(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Outside:
+class ServiceEnvironment:
     """The clock, HTTP client and sleep function that MFA services use."""
 
     now: Callable[[], float] = time.time
-    ask: Ask = send_request
+    ask: SendRequest = send_request
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class ServiceUser:
     """The username at the service, the client address, and the passcode if one was entered."""
 
     username: str
@@ -50,18 +50,18 @@ class Caller:
     passcode: str = field(default="", repr=False)
 
 
-class Confirm(Protocol):
+class FactorValidator(Protocol):
     """A function that validates a second factor with an external service."""
 
-    async def __call__(self, outside: Outside, settings: Any, caller: Caller) -> None:
-        """Return if the service approves the login, and raise FactorRefused if it does not.
+    async def __call__(self, outside: ServiceEnvironment, settings: Any, caller: ServiceUser) -> None:
+        """Return if the service approves the login, and raise FactorRejected if it does not.
 
         Raises WebFailed if the service is unreachable or its response is invalid.
         """
         ...
 
 
-def member(value: Any, *names: str) -> Any:
+def get_nested(value: Any, *names: str) -> Any:
     """Return a nested value of a JSON response, or None if any key on the path is missing."""
     for name in names:
         value = value.get(name) if isinstance(value, dict) else None

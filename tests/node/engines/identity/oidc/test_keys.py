@@ -33,7 +33,7 @@ async def test_old_keys_are_published_as_long_as_their_tokens_count(key):
 
 
 async def test_a_key_rotates_by_itself(key):
-    sweep = key.node.core.periodic.sweep
+    sweep = key.node.core.periodic.run_hooks
     before = await key.key_ids()
     key.node.time += 3599
     await sweep()

@@ -179,7 +179,7 @@ async def test_what_has_ended_goes(shop):
     assert len(view.walk("grant/")) == 2
     for seconds, left in ((200, 2), (200, 1), (86400, 0)):
         shop.harness.node.time += seconds
-        await shop.harness.node.core.periodic.sweep()
+        await shop.harness.node.core.periodic.run_hooks()
         assert len(view.walk("grant/")) == left
 
 

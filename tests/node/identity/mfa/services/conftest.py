@@ -3,7 +3,7 @@
 import pytest
 from support.mounted import Clock
 
-from strongroom_node.identity.mfa.services.service import Caller, Outside
+from strongroom_node.identity.mfa.services.service import ServiceEnvironment, ServiceUser
 
 
 @pytest.fixture
@@ -18,9 +18,9 @@ def outside(clock):
     async def sleep(seconds):
         clock.advance(seconds)
 
-    return lambda fake: Outside(now=clock, ask=fake.ask, sleep=sleep)
+    return lambda fake: ServiceEnvironment(now=clock, ask=fake.ask, sleep=sleep)
 
 
 @pytest.fixture
 def caller():
-    return lambda name, passcode="": Caller(name, "203.0.113.9", passcode)
+    return lambda name, passcode="": ServiceUser(name, "203.0.113.9", passcode)

@@ -4,7 +4,7 @@ from support.fake_factors import FakeDuo
 
 from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.duo import confirm
-from strongroom_node.identity.mfa.services.service import FactorRefused
+from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.sdk.web import WebFailed
 
 SETTINGS = DuoSettings(secret_key=FakeDuo.skey, integration_key=FakeDuo.ikey, api_hostname=FakeDuo.host)
@@ -25,7 +25,7 @@ async def test_a_push(outside, caller, duo):
 
 @pytest.mark.parametrize("who", ["bob", "eve", "nobody"])
 async def test_no(outside, caller, duo, who):
-    with pytest.raises(FactorRefused):
+    with pytest.raises(FactorRejected):
         await confirm(outside(duo), SETTINGS, caller(who))
 
 
@@ -38,7 +38,7 @@ async def test_passcodes(outside, caller, duo):
     typed = msgspec.structs.replace(SETTINGS, use_passcode=True)
     await confirm(outside(duo), typed, caller("kim", "123456"))
     for passcode in ("654321", ""):
-        with pytest.raises(FactorRefused):
+        with pytest.raises(FactorRejected):
             await confirm(outside(duo), typed, caller("kim", passcode))
 
 

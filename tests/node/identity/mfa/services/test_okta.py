@@ -4,7 +4,7 @@ from support.fake_factors import FakeOkta
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.okta import confirm
-from strongroom_node.identity.mfa.services.service import CONFIRM_SECONDS_MAX, FactorRefused
+from strongroom_node.identity.mfa.services.service import CONFIRM_TIMEOUT_SECONDS, FactorRejected
 from strongroom_node.sdk.web import WebFailed
 
 SETTINGS = OktaSettings(org_name="acme", api_token=FakeOkta.token, base_url="okta.example")
@@ -28,22 +28,22 @@ async def test_names_stay_in_their_place(outside, caller, okta):
 
 @pytest.mark.parametrize("who", ["bob", "old", "nobody"])
 async def test_no(outside, caller, okta, who):
-    with pytest.raises(FactorRefused):
+    with pytest.raises(FactorRejected):
         await confirm(outside(okta), SETTINGS, caller(who))
 
 
 async def test_it_is_not_waited_for_ever(outside, caller, okta, clock):
     before = clock()
-    with pytest.raises(FactorRefused, match="not confirmed"):
+    with pytest.raises(FactorRejected, match="not confirmed"):
         await confirm(outside(okta), SETTINGS, caller("slow"))
-    assert clock() - before == pytest.approx(CONFIRM_SECONDS_MAX, abs=2)
+    assert clock() - before == pytest.approx(CONFIRM_TIMEOUT_SECONDS, abs=2)
 
 
 async def test_primary_addresses_only(outside, caller, okta):
     strict = msgspec.structs.replace(SETTINGS, primary_email=True)
     await confirm(outside(okta), strict, caller("ann@x.example"))
     okta.people["id-bob"] = "yes"
-    with pytest.raises(FactorRefused, match="primary email"):
+    with pytest.raises(FactorRejected, match="primary email"):
         await confirm(outside(okta), strict, caller("id-bob"))
 
 

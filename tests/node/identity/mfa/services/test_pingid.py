@@ -3,8 +3,8 @@ import pytest
 from support.fake_factors import FakePingID, answered
 
 from strongroom_node.identity.mfa.records import PingIDSettings
-from strongroom_node.identity.mfa.services.pingid import confirm, sign
-from strongroom_node.identity.mfa.services.service import FactorRefused
+from strongroom_node.identity.mfa.services.pingid import confirm, sign_payload
+from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.sdk.web import WebFailed
 
 SETTINGS = PingIDSettings(
@@ -21,13 +21,13 @@ def pingid(clock):
 async def test_yes_and_no(outside, caller, pingid):
     await confirm(outside(pingid), SETTINGS, caller("ann"))
     for who in ("bob", "nobody"):
-        with pytest.raises(FactorRefused):
+        with pytest.raises(FactorRejected):
             await confirm(outside(pingid), SETTINGS, caller(who))
 
 
 async def test_who_answers_in_its_place_is_not_believed(outside, caller, pingid, monkeypatch):
     """A yes under another key, without a signature, or our own request sent back."""
-    head, payload, _ = sign(SETTINGS, YES).split(b".")
+    head, payload, _ = sign_payload(SETTINGS, YES).split(b".")
     pingid.answer_key = b"another key of the same length!!"
     unsigned = pingid.packed({"alg": "none"}) + b"." + payload + b"."
     for body in (pingid.signed(YES), unsigned, head + b"." + payload + b".", b"{}", b""):
@@ -35,7 +35,7 @@ async def test_who_answers_in_its_place_is_not_believed(outside, caller, pingid,
         with pytest.raises(WebFailed, match="not signed"):
             await confirm(outside(pingid), SETTINGS, caller("ann"))
     monkeypatch.setattr(pingid, "answer", lambda method, parts, headers, body: answered(200, body))
-    with pytest.raises(FactorRefused):
+    with pytest.raises(FactorRejected):
         await confirm(outside(pingid), SETTINGS, caller("ann"))
 
 
