@@ -14,6 +14,8 @@ from pathlib import Path
 
 from support.node import running_node
 
+from benchmarks import results
+from benchmarks.figures import Figure, report_figures
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import METADATA
 
@@ -59,27 +61,33 @@ async def measure_reads(node, token: str, search: asyncio.Task[None]) -> list[fl
     return latencies
 
 
-async def run(count: int, folder: Path) -> bool:
+async def measure_searches(count: int, folder: Path) -> list[Figure]:
+    figures: list[Figure] = []
+    searches = (
+        ("by name", {"text": "key777"}, SEARCH_SECONDS_MAX * count / 100_000),
+        ("by custom metadata", {"where": {"owner": "x"}}, 0.0),
+    )
     async with running_node(folder=folder) as node:
         await write_names(node, count)
         await node.policy("app", POLICY)
-        token, results = await node.token("app"), {}
-        for name, query in {"by name": {"text": "key777"}, "by metadata": {"where": {"owner": "x"}}}.items():
+        token = await node.token("app")
+        for name, query, seconds_max in searches:
             start = time.process_time()
             await search_all(node, token, query)
-            cpu_seconds = time.process_time() - start
+            figures.append((f"Search {name}, s of CPU", time.process_time() - start, seconds_max))
             latencies = await measure_reads(node, token, asyncio.create_task(search_all(node, token, query)))
-            results[name] = cpu_seconds, statistics.quantiles(latencies, n=100, method="inclusive")[98]
-    for name, (cpu_seconds, p99) in results.items():
-        print(f"{count:,} names {name}: {cpu_seconds:.2f} s of CPU, p99 of other reads {p99 * 1000:.1f} ms")
-    print(f"target by name: {SEARCH_SECONDS_MAX} s per 100,000 names, p99 {READ_P99_SECONDS_MAX * 1000:.0f} ms")
-    cpu_seconds, p99 = results["by name"]
-    return cpu_seconds <= SEARCH_SECONDS_MAX * count / 100_000 and p99 <= READ_P99_SECONDS_MAX
+            p99 = statistics.quantiles(latencies, n=100, method="inclusive")[98]
+            figures.append((f"p99 of reads during a search {name}, ms", p99 * 1000, READ_P99_SECONDS_MAX * 1000))
+    return figures
 
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks search", description=__doc__)
-    parser.add_argument("--names", type=int, default=100_000)
-    count = parser.parse_args(arguments).names
+    parser.add_argument("--names", type=int, default=100_000, help="the number of secrets")
+    parser.add_argument("--no-write", action="store_true", help="print only")
+    options = parser.parse_args(arguments)
+    machine = results.describe_machine()
     with tempfile.TemporaryDirectory() as folder:
-        return 0 if asyncio.run(run(count, Path(folder))) else 1
+        figures = asyncio.run(measure_searches(options.names, Path(folder)))
+    method = f"One process without a network searches {options.names:,} KV v2 names, checking a policy for each."
+    return report_figures("search", "Searching secrets", method, machine, figures, write=not options.no_write)

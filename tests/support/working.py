@@ -10,8 +10,8 @@ _PROGRAM = """#!{python}
 import os
 import sys
 from strongroom_node.cli.main import main
-from strongroom_node.workers.pool import Pool
-Pool.own_turns = 0
+from strongroom_node.workers.pool import WorkerPool
+WorkerPool.own_turns = 0
 os.environ["VAULT_WORKERS"] = "2"
 sys.exit(main())
 """

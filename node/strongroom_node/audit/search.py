@@ -211,7 +211,7 @@ def _build_access(record: _Record) -> Access:
         request_id=request.id,
         operation=request.operation,
         path=request.path,
-        allowed=auth.policy_results is not None and auth.policy_results.allowed,
+        allowed=not record.error if auth.policy_results is None else auth.policy_results.allowed,  # a login has none
         error=record.error,
         remote_address=request.remote_address,
         display_name=auth.display_name,

@@ -40,6 +40,9 @@ BODY_BYTES_MAX: Final = 2 << 20
 _WRITE: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
+_DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
+"""Paths that need no policy, but whose handlers honor a `deny`."""
+
 _NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
 _NO_VISIBLE_MOUNT: Final = (
     "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
@@ -196,12 +199,14 @@ def _build_response(stored: list[StoredPolicy], subject: _Subject, target: _Targ
     operations = query.operations
     if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
         operations = _WRITE
-    if declaration is not None and (declaration.unauthenticated or (declaration.any_token and not subject.rejection)):
-        explanation = Explanation(Reason.NO_POLICY_NEEDED)
-    elif subject.rejection is not None:
-        explanation = Explanation(subject.rejection)
-    else:
+    if subject.rejection is None:
         explanation = explain(policies, query, subject.identity, now, acl)
+    else:
+        explanation = Explanation(subject.rejection)
+    if declaration is not None and not declaration.needs_policy:
+        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in _DENIABLE_PATHS
+        if declaration.unauthenticated or not (is_denied or subject.rejection):
+            explanation = Explanation(Reason.NO_POLICY_NEEDED)
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
     return {

@@ -61,6 +61,12 @@ def test_prefix_and_time_range(log, monkeypatch):
     assert page.searched_from > format_micros(micros(START + 60 * 40))
 
 
+def test_login_is_allowed_although_it_has_no_policy_results(log):
+    log.write_text(format_records(1, "auth/up/login/ann").replace(',"policy_results":{"allowed":true}', ""))
+    assert "policy_results" not in log.read_text()
+    assert search_pages(log, "auth/*")[0].accesses[0].allowed
+
+
 def test_failures_are_reported(log):
     assert "rotated" in search_pages(log, "kv/a", position=(log.stat().st_ino + 1, 10))[0].error
     log.rename(log.with_name("old.log"))

@@ -44,6 +44,7 @@ def explain_text(text, operation, path, identity=None, now=0.0, **more):
     return describe_explanation(explain([parse_policy("app", text)], query, identity, now))
 
 
+@pytest.mark.integration
 def test_suggested_rule_allows_the_request_and_changes_no_other_decision():
     generator, suggestions = random.Random(1), 0
     for _ in range(2000):

@@ -81,6 +81,12 @@ async def test_deny_on_the_endpoint_and_limited_use_tokens_are_rejected(node):
         assert isinstance(await node.refusal("update", path, await node.token("x", num_uses=2), path="a"), BadRequest)
 
 
+async def test_path_without_policy_check_is_allowed_unless_it_honors_a_deny(node, app):
+    await node.policy("no", 'path "sys/search" { capabilities = ["deny"] }')
+    assert (await explain(node, app, "write", "sys/search"))["reason"] == "no_policy_needed"
+    assert (await explain(node, await node.token("no"), "write", "sys/search"))["reason"] == "explicit_deny"
+
+
 async def test_sudo_explains_tokens_entities_and_policies(node, app):
     await node.policy("help", 'path "sys/explain" { capabilities = ["update", "sudo"] }')
     operator, path = await node.token("help"), "secret/data/team/db"

@@ -10,6 +10,8 @@ from support.working import only_workers, workers
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 
+pytestmark = pytest.mark.integration
+
 MARKED = "marked-s3cret-value"
 POLICY = """path "secret/data/team/*" { capabilities = ["read"] }
 path "secret/data/team/db" { capabilities = ["list"] }
@@ -112,6 +114,7 @@ def test_audit_find_reports_each_request_once_from_any_node(cluster, strongroom)
     cluster.wait(lambda: len(find_entries()) >= 3, "the entries are delivered")
     assert find_entries() == [("token-snoop", False), ("token-snoop", False), ("root", True)]
     print(strongroom("audit", "find", "secret/hr/api")[1])
+    assert strongroom("audit", "find", "secret/hr/api")[1].count("denied") == 2
     assert strongroom("audit", "find", "secret/hr/api", token=token)[0] == 2
 
 

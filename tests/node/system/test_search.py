@@ -82,6 +82,7 @@ def is_visible(rules, read_paths, folder):
     )
 
 
+@pytest.mark.integration
 async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch):
     monkeypatch.setattr(search_module, "SLICE_NAMES", 3)  # so that hidden folders are skipped
     names = sorted("/".join(parts) for depth in (1, 2, 3) for parts in itertools.product("ab", repeat=depth))
@@ -137,6 +138,7 @@ async def ticks(node):
     task.cancel()
 
 
+@pytest.mark.integration
 async def test_large_scan_yields_stops_at_its_deadline_and_returns_each_match_once(node, ticks):
     names = sorted(f"folder{number % 7}/name{number}" for number in range(10_000))
     await write_v1_secrets(node, names)
@@ -150,6 +152,7 @@ async def test_large_scan_yields_stops_at_its_deadline_and_returns_each_match_on
 
 
 @pytest.mark.usefixtures("ticks")
+@pytest.mark.integration
 async def test_cursor_at_a_hidden_name_is_opaque_and_bound_to_its_search(node):
     await write_v1_secrets(node, [*(f"hidden{'x' * (number // 500)}{number}" for number in range(8000)), "z/open"])
     await node.policy("app", 'path "v1/+/open" { capabilities = ["read"] }')
