@@ -156,6 +156,10 @@ class ACL:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
 
+    def is_uniform(self, folder: str) -> bool:
+        """Return True only if one rule decides for all names directly in a folder, so that a scan needs one check."""
+        return not self._denials and self._shared.is_uniform(folder) and self._own.is_uniform(folder)
+
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if nothing is permitted at or below a folder, so that a scan can skip the folder."""
         return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)

@@ -89,6 +89,13 @@ class SegmentRules:
         matches += [node.here for node in nodes if node.here is not None]
         return max(matches, key=_get_priority, default=None)
 
+    def is_uniform(self, folder: str) -> bool:
+        """Return whether every name directly in a folder matches the same rules."""
+        nodes = [self._root]
+        for part in folder.split("/")[:-1]:
+            nodes = _follow_segment(nodes, part)
+        return not any(node.next or any(node.tails) for node in nodes)
+
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
         nodes = [self._root]

@@ -28,6 +28,8 @@ class SecretFilter:
         self._read_prefixes = (mount_path + "data/", self._list_prefix) if is_versioned else (mount_path,)
         self._folder: str | None = None
         self._may_list_folder = False
+        self._folder_visibility: Visibility | None = None
+        """The visibility of every secret in the current folder; None if rules distinguish between them."""
 
     def check(self, name: str) -> Visibility:
         """Return the visibility of a secret.
@@ -35,6 +37,15 @@ class SecretFilter:
         Reading its data or its metadata shows the metadata, and listing its folder shows the name. A `deny` on the data
         or the metadata hides the secret in any case.
         """
+        folder = name[: name.rfind("/") + 1]
+        if folder != self._folder:  # names arrive sorted, so one cached folder is enough
+            self._folder = folder
+            self._may_list_folder = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
+            is_uniform = all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes)
+            self._folder_visibility = self._check_name(name) if is_uniform else None
+        return self._check_name(name) if self._folder_visibility is None else self._folder_visibility
+
+    def _check_name(self, name: str) -> Visibility:
         may_read = False
         for prefix in self._read_prefixes:
             decision = self._acl.check(_READ, prefix + name)
@@ -43,10 +54,6 @@ class SecretFilter:
             may_read = may_read or decision.allowed
         if may_read:
             return Visibility.METADATA
-        folder = name[: name.rfind("/") + 1]
-        if folder != self._folder:  # names arrive sorted, so one cached folder is enough
-            self._folder = folder
-            self._may_list_folder = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
         return Visibility.NAME if self._may_list_folder else Visibility.HIDDEN
 
     def find_hidden_folder(self, name: str) -> str | None:
