@@ -11,6 +11,7 @@ from support.server import Server
 ENVIRONMENT = {"STAGE": "prod", "EMPTY": "", "TZ": "UTC"}
 INPUT_FILES = {"input.txt": " from a file\n"}
 
+APP = {"user": "wendy", "password": 's3cr3t"$x', "api-key": "k-123"}
 AWKWARD_STRINGS = [
     *("", " ", "yes", "N", "off", "~", "null", "<<", "=", "12", "012", "089", "0x1F", "0o7", "1_000", "1e3", "1.", ".5"),
     *(".inf", "1:30", "1:60", "2026-01-02", "2026-13-02", "2026-01-02T03:04:05Z", "2026-01-02 03:04", "1.2.3", "+", "-"),
@@ -45,7 +46,7 @@ REQUESTS = [
     ("secret/data/app", {"data": {"user": "app", "password": "p@ss w/ord&é", "port": 5432}}),
     ("secret/data/team/web", {"data": {"name": "web"}}),
     ("team/kv/data/db", {"data": {"name": "orders"}}),
-    ("v1/app", {"user": "ann", "password": 's3cr3t"$x', "api-key": "k-123"}),
+    ("v1/app", APP),
     ("v1/prod", {"url": "https://prod.example.com"}),
     ("v1/pointer", {"path": "v1/app"}),
     ("v1/users/bo", {"mail": "bo@example.com"}),

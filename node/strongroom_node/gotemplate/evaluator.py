@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_node.gotemplate.errors import FunctionError, TemplateError
 from strongroom_node.gotemplate.formatting import format_printable
-from strongroom_node.gotemplate.limits import BYTES_PER_STEP, DEPTH_MAX, Budget, check_size
+from strongroom_node.gotemplate.limits import BYTES_PER_STEP, COPIED_BYTES_PER_STEP, DEPTH_MAX, Budget, check_size
 from strongroom_node.gotemplate.literals import quote
 from strongroom_node.gotemplate.nodes import (
     Action,
@@ -120,6 +120,7 @@ class Evaluator:
             raise FunctionError(f"exceeded maximum template depth ({DEPTH_MAX})")
 
     def _write(self, text: str) -> None:
+        self._budget.spend(len(text) // BYTES_PER_STEP)  # nested calls of `render_template` each hold an output
         self._output += to_bytes(text)
         if len(self._output) > self._budget.output_bytes_max:
             raise FunctionError(f"the output is larger than {self._budget.output_bytes_max >> 20} MiB")
@@ -312,7 +313,10 @@ class Evaluator:
             arguments.append(convert_argument(call.piped[0], next(go_types)))
         last_argument = self._node
         try:
-            return function(*arguments) if is_shallow else self._call_metered(function, arguments)
+            if not is_shallow:
+                return self._call_metered(function, arguments)
+            self._budget.spend(sum(len(each) for each in arguments if isinstance(each, str)) // COPIED_BYTES_PER_STEP)
+            return function(*arguments)
         except FunctionError as error:
             if self._node is last_argument:  # otherwise it failed inside a template that the function rendered
                 self._node = node

@@ -21,6 +21,9 @@ STEPS_MAX: Final = 1_000_000
 BYTES_PER_STEP: Final = 64
 """Data that functions read or create counts as steps, so one evaluation allocates at most 64 MB."""
 
+COPIED_BYTES_PER_STEP: Final = 4096
+"""The lower price for strings that a shallow function, such as `len`, at most copies and discards."""
+
 _ITEM_BYTES: Final = 16
 """The size of a list item or a map entry, without its text."""
 

@@ -53,7 +53,7 @@ class Signature(NamedTuple):
 
 
 def shallow(function: _F) -> _F:
-    """Mark a function whose cost does not grow with its arguments, so that a call counts as a single step."""
+    """Mark a function that neither traverses nor creates collections, so that a call is not charged for their size."""
     function.__dict__["is_shallow"] = True
     return function
 

@@ -24,8 +24,8 @@ TEXT_CHARACTERS_MAX: Final = 4096
 STEPS_MAX: Final = 100
 """Maximum actions, pipes and parentheses in one template. Real templates have fewer than 20."""
 
-_EVALUATION_STEPS_MAX: Final = 10_000
-"""Only a loop or recursion can reach this: without one, a template takes at most two steps for each character."""
+_EVALUATION_STEPS_MAX: Final = 20_000
+"""Only a loop or recursion can reach this: without one, a template takes at most four steps for each character."""
 
 _OUTPUT_BYTES_MAX: Final = 2 << 20
 

@@ -76,6 +76,7 @@ class ExternalFunctions:
         self._budget = budget
         self._scratch = Scratch()
         self._used: dict[Dependency, Any] = {}
+        self._is_read_missing = False
         self._regexes: dict[str, Regex] = {}
         self.writes: list[FileWrite] = []
 
@@ -98,6 +99,10 @@ class ExternalFunctions:
             if len(self._used) >= DEPENDENCIES_MAX:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
             value = self._values.get(dependency)
+            has_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
+            if value is None and has_effect and self._is_read_missing:
+                return None  # its arguments may stem from the missing value, so it waits for the next evaluation
+            self._is_read_missing |= value is None and not has_effect
             self._used[dependency] = value.build_struct() if isinstance(value, (Secret, PEMBundle)) else value
         return self._used[dependency]
 
@@ -128,14 +133,10 @@ class ExternalFunctions:
         return (path and self._recall(FileContents(path.strip(), self._options.sandbox_path))) or ""
 
     def run_plugin(self, program: str, *arguments: str) -> str:
-        """Return the output of a program. It does not run with arguments that stem from a missing value."""
-        if not program or self._has_missing_value():
+        """Return the output of a program."""
+        if not program:
             return ""
         return self._recall(PluginOutput(program, tuple(filter(None, map(str.strip, arguments))))) or ""
-
-    def _has_missing_value(self) -> bool:
-        self._budget.spend(len(self._used) // 8)
-        return None in self._used.values()
 
     def resolve_address(self, *words: str) -> str:
         """Return an address of this host."""

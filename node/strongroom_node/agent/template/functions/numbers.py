@@ -9,6 +9,8 @@ from functools import reduce
 from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
+from strongroom_node.gotemplate.errors import Excerpt
+from strongroom_node.gotemplate.formatting import sprintf
 from strongroom_node.gotemplate.limits import check_items
 from strongroom_node.gotemplate.literals import parse_integer
 from strongroom_node.gotemplate.values import (
@@ -87,7 +89,7 @@ def _check_operand(name: str, value: Any) -> Any:
     number = convert_number(value) if isinstance(value, Number) else value
     if is_integer(number) or (isinstance(number, float) and name != "modulo"):
         return number
-    raise FunctionError(f'{name}: unknown type for "{{}}" ({name_type(value)})', value)
+    raise FunctionError(f"{name}: unknown type for {{}} ({name_type(value)})", Excerpt(value, sprintf("%q", value)))
 
 
 def _build_arithmetic(name: str, operate: Callable[[Any, Any], Any]) -> Function:

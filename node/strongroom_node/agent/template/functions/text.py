@@ -15,7 +15,7 @@ SPACES: Final = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".j
 """Go's `unicode.IsSpace`. Python's own set also has four control characters."""
 
 _WORD: Final = re.compile(r"\w++(?:['.:\xb7\u2018\u2019]\w++)*+")
-_IDENTIFIER_PART: Final = re.compile(r"U+(?=Ul)|U{2,}|Ul*|l+|0+|_+|\.[._]*|\?+")
+_IDENTIFIER_PART: Final = re.compile(r"U+(?=Ul)|U{2,}|Ul*|l+|0+|[_ ]+|\.[._]*|\?+")
 """Splits a text in which `_classify_character` has replaced each character by its class."""
 
 
@@ -45,7 +45,7 @@ def _to_title(text: str) -> str:
 
 def _classify_character(character: str) -> str:
     if character in "-_" or character in SPACES:
-        return "_"
+        return " " if character in SPACES else "_"
     if character.isalpha() and not "\u3400" <= character <= "\u9fcc":  # ideographs do not form words
         return "U" if character.isupper() else "l"
     return {"P": ".", "N": "0"}.get(unicodedata.category(character)[0], "?")
@@ -56,7 +56,7 @@ def _join_words(text: str, connector: str) -> str:
     check_items(len(text))
     classes = text.translate({ord(character): _classify_character(character) for character in set(text)})
     parts = list(_IDENTIFIER_PART.finditer(classes))
-    kinds = [".", *(part[0][0] for part in parts), "."]
+    kinds = [".", *(part[0][0].replace(" ", "_") for part in parts), "."]
     words, is_in_number = [], False
     for index, part in enumerate(parts, 1):
         previous, kind, following = kinds[index - 1 : index + 2]
