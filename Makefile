@@ -136,7 +136,7 @@ interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vau
 
 # At most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
+  test_agent_templates.py test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
 interop-ci: $(READY) ## The part of `make interop` that CI runs
@@ -166,6 +166,10 @@ pki-full: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (n
 	  $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_readers.py
 	@STRONGROOM_CERTIFICATES=1000 STRONGROOM_QUESTIONS=10000 $(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_cluster.py
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_pki_peer.py
+
+.PHONY: templates-full
+templates-full: $(READY) ## Compare every template error with OpenBao's agent, in one run for each (a minute)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/compat/test_agent_templates.py
 
 .PHONY: database-full
 database-full: $(READY) ## Run the database engine's tests at full scale: rotations, interruptions and kills (two hours)

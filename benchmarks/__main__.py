@@ -19,6 +19,7 @@ PROGRAMS = {
     "search": "benchmarks.macro.search",
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",
+    "templates": "benchmarks.micro.templates",
 }
 
 

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 from support.server import START_SECONDS_MAX, Server, clean_environment
 from support.template_corpus import ENVIRONMENT, INPUT_FILES, Case
+from support.template_generator import generate_template
+from support.template_values import render_or_fail
 
 BAO = Path(sys.executable).with_name("bao")
 
@@ -70,3 +72,36 @@ def run_agent(binary: Path, server: Server, cases: Sequence[Case]) -> Run:
     values = (value for line in lines if line.startswith('{"') for value in json.loads(line).values())
     texts = [*map(str, values), *(line for line in lines if not line.startswith('{"'))]
     return Run(process.returncode, files, next(filter(None, map(normalize_error, texts)), ""))
+
+
+def assert_same_files(ours: Path, reference: Path, server: Server, cases: Sequence[Case]) -> None:
+    expected, actual = run_agent(reference, server, cases), run_agent(ours, server, cases)
+    assert (expected.exit_code, expected.error) == (actual.exit_code, actual.error) == (0, ""), (
+        expected.error,
+        actual.error,
+    )
+    assert len(expected.files) >= len(cases)
+    paths = expected.files.keys() | actual.files.keys()
+    pairs = {path: (actual.files.get(path), expected.files.get(path)) for path in paths}
+    differences = {path: pair for path, pair in pairs.items() if pair[0] != pair[1]}
+    assert not differences, differences
+
+
+def assert_same_error(ours: Path, reference: Path, server: Server, case: Case) -> None:
+    expected, actual = run_agent(reference, server, [case]), run_agent(ours, server, [case])
+    assert expected == actual == Run(1, {}, case.error), (expected, actual)
+
+
+def assert_generated_match(ours: Path, reference: Path, server: Server, seeds: range, *, with_failures: bool) -> None:
+    """Compare the templates that render in one run. Each failing one needs a run of the reference to itself."""
+    results = [(Case(f"seed-{seed}", text := generate_template(seed)), render_or_fail(text)) for seed in seeds]
+    rendering = [case for case, result in results if isinstance(result, bytes)]
+    assert len(rendering) > 0.6 * len(seeds)
+    assert_same_files(ours, reference, server, rendering)
+    for case, result in results:
+        if with_failures and not isinstance(result, bytes):
+            expected, actual = run_agent(reference, server, [case]).error, normalize_error(str(result))
+            # The reference shows computed values, garbles percent signs, and quotes the panics of Go's runtime.
+            if "[redacted]" in actual or re.search("%|: runtime error: slice|: reflect: call", expected):
+                expected, actual = expected.partition(" at <")[0], actual.partition(" at <")[0]
+            assert actual == expected, (case, actual, expected)

@@ -1,0 +1,36 @@
+"""Our agent and `vault agent` render the same files from the same server, and fail with the same errors."""
+
+import pytest
+from support.conda import find_program
+from support.server import BINARY, running_dev
+from support.template_corpus import load_cases, write_secrets
+from support.template_runs import assert_generated_match, assert_same_error, assert_same_files
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module")
+def server():
+    with running_dev() as server:
+        write_secrets(server)
+        yield server
+
+
+@pytest.fixture(scope="module")
+def vault():
+    return find_program("vault", "vault")
+
+
+def test_the_corpus_renders_the_same_files(server, vault):
+    cases = [case for case in load_cases() if not case.error and not case.name.startswith("openbao-")]
+    assert_same_files(BINARY, vault, server, cases)
+
+
+def test_generated_templates_render_the_same_files(server, vault):
+    assert_generated_match(BINARY, vault, server, range(300), with_failures=False)
+
+
+@pytest.mark.reference
+@pytest.mark.parametrize("case", [case for case in load_cases() if case.error], ids=lambda case: case.name)
+def test_a_failing_template_has_the_same_error_and_exit_code(server, vault, case):
+    assert_same_error(BINARY, vault, server, case)

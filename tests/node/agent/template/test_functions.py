@@ -1,0 +1,102 @@
+"""The functions, without a server. tests/compat/test_agent_templates.py compares their output with OpenBao's."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.template_corpus import load_cases
+from support.template_generator import generate_damaged_template, generate_template
+from support.template_runs import normalize_error
+from support.template_values import build_secret, render, render_or_fail
+
+from strongroom_node.agent.template import SecretRead, TemplateError
+from strongroom_node.agent.template.functions import FUNCTION_NAMES
+from strongroom_node.gotemplate import BUILTINS
+
+CASES = load_cases()
+
+
+@pytest.mark.parametrize("case", [case for case in CASES if case.error], ids=lambda case: case.name)
+def test_errors_have_the_messages_of_the_reference(case):
+    assert normalize_error(str(render_or_fail(case.text, **case.settings))) == case.error
+
+
+def test_the_corpus_calls_every_function():
+    assert FUNCTION_NAMES - set(re.findall(r"\w+", " ".join(case.text for case in CASES))) == set()
+
+
+def test_the_reference_page_lists_every_function():
+    page = (Path(__file__).parents[4] / "docs/reference/templates.md").read_text()
+    main, _, sprig = page.partition("## Errors")[0].partition("### Sprig")
+    assert {f"sprig_{name}" for name in re.findall(r" `([a-zA-Z0-9]+)`", sprig)} == {
+        name for name in FUNCTION_NAMES if name.startswith("sprig_")
+    }
+    assert {name for name in FUNCTION_NAMES if not name.startswith("sprig_")} <= set(re.findall(r"`(\w+)`", main))
+
+
+@pytest.mark.parametrize(
+    ("action", "output"),
+    [
+        ("eq .Data.int 42", "true"),
+        ("lt 1 .Data.float", "true"),
+        (".Data.int | add 1", "43"),
+        (".Data.int | base64Encode", "NDI="),
+        ('indent .Data.zero "a"', "a"),
+        ("index .Data.strings .Data.zero", "x"),
+        ('.Data.strings | join "+"', "x+y"),
+        ('"1: a" | parseYAML | toJSON', '{"1":"a"}'),
+        ('"\\xff" | toJSON', '"\\ufffd"'),
+    ],
+)
+def test_values_that_go_rejects_or_prints_differently_by_version(action, output):
+    assert render(f'{{{{ with secret "v1/types" }}}}{{{{ {action} }}}}{{{{ end }}}}').decode() == output
+
+
+MARKER = "zq9zq9"
+HOSTILE = [
+    f"({MARKER}",
+    f"{{{MARKER}: [",
+    f"\\8{MARKER}",
+    f"*{MARKER}",
+    90909,
+    [MARKER],
+    {MARKER: MARKER, f"{MARKER}/a": 1},
+]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("value", HOSTILE, ids=range(len(HOSTILE)))
+def test_no_error_contains_a_secret(value):
+    calls = [f"{name}{' $v' * count}" for name in sorted(FUNCTION_NAMES) for count in (1, 2, 3, 5)]
+    calls += ["range $v }}{{ end", "range $a, $b := sprig_int $v }}{{ end", "index `a` $v", "$v.Int64.x", "add $v `a`"]
+    values = {SecretRead("a"): build_secret(v=value)}
+    results = [render_or_fail(f'{{{{ $v := (secret "a").Data.v }}}}{{{{ {call} }}}}', values) for call in calls]
+    errors = [result for result in results if isinstance(result, TemplateError)]
+    assert len(errors) > len(FUNCTION_NAMES)
+    assert [error for error in errors if re.search("zq|90909", f"{error} {error.__context__} {error.__cause__}")] == []
+
+
+@pytest.mark.parametrize("name", sorted(FUNCTION_NAMES - BUILTINS.keys())[::20])
+def test_a_denied_function_fails_only_when_called(name):
+    assert render(f"{{{{ if 0 }}}}{{{{ {name} }}}}{{{{ end }}}}ok", function_denylist=[name]) == b"ok"
+    assert "function is disabled" in str(render_or_fail(f"{{{{ {name} }}}}", function_denylist=[name]))
+
+
+@pytest.mark.integration
+def test_generated_templates_give_output_or_a_template_error():
+    texts = [generate(seed) for seed in range(2500) for generate in (generate_template, generate_damaged_template)]
+    rendered = sum(isinstance(render_or_fail(text), bytes) for text in texts)
+    assert 2000 < rendered < 4000
+
+
+@pytest.mark.integration
+def test_heavy_libraries_are_imported_on_first_use():
+    program = (
+        "import sys; from strongroom_node.agent.template import *; import strongroom_node.agent.template.local\n"
+        "parse_template('{{ toJSON 1 }}{{ if 0 }}{{ toYAML 1 }}{{ end }}').evaluate({}, Inputs({}, 0, int))\n"
+        "print(*sys.modules)"
+    )
+    modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+    assert {"yaml", "cryptography", "msgspec", "strongroom_storage", "strongroom_cluster"}.isdisjoint(modules)
