@@ -28,7 +28,7 @@ class Excerpt(NamedTuple):
 
 
 class FunctionError(Exception):
-    """A function rejects its arguments. Each `{}` in the message stands for one of the values.
+    """A function rejects its arguments. Each `{}` in the message is replaced by one of the values.
 
     Never format a value into the message itself: the evaluator shows only those that are literals of the template.
     """

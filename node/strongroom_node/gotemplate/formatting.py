@@ -23,7 +23,7 @@ _WIDTH_MAX: Final = 1_000_000
 """Go's limit for a width or precision."""
 
 _ADDRESS: Final = "0xc000000000"
-"""Stands for the address that Go prints for a channel or a nested pointer."""
+"""Replaces the address that Go prints for a channel or a nested pointer."""
 
 _DIRECTIVE: Final = re.compile(
     r"%(?P<flags>[-+# 0]*)(?P<width_index>\[[^\]%]*\])?(?P<width>\*|[0-9]+)?"

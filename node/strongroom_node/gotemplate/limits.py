@@ -16,7 +16,7 @@ DEPTH_MAX: Final = 100
 """Nested blocks, parentheses and template calls together; also nested data. It keeps Python's stack below 1,000."""
 
 STEPS_MAX: Final = 1_000_000
-"""About one second of CPU time."""
+"""A few seconds of CPU time."""
 
 BYTES_PER_STEP: Final = 64
 """Data that functions read or create counts as steps, so one evaluation allocates at most 64 MB."""

@@ -1,7 +1,7 @@
 """Go's types as Python values. Templates can observe a type through `printf`, comparisons and error messages.
 
 `None` is nil, and `bool`, `int`, `float` and `complex` are themselves. `list` is `[]interface {}` and `dict` is
-`map[string]interface {}`; subclasses stand for the other slices and maps. A Go string is a sequence of bytes: here it
+`map[string]interface {}`; subclasses represent the other slices and maps. A Go string is a sequence of bytes: here it
 is a `str` in which each byte that is not valid UTF-8 is a lone surrogate.
 """
 
@@ -191,7 +191,7 @@ def from_bytes(raw: bytes) -> str:
 
 
 def is_invalid_byte(character: str) -> bool:
-    """Return whether a character stands for a byte that is not valid UTF-8."""
+    """Return whether a character represents a byte that is not valid UTF-8."""
     return "\udc80" <= character <= "\udcff"
 
 

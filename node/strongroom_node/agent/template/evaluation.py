@@ -1,6 +1,5 @@
 """Parses a template, and evaluates it against the cached values of its dependencies."""
 
-from collections import ChainMap
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -13,7 +12,6 @@ from strongroom_node.gotemplate import (
     BUILTINS,
     Budget,
     Evaluator,
-    Function,
     FunctionError,
     MissingKey,
     Syntax,
@@ -50,7 +48,7 @@ class Template:
         A missing value is nil, which can cause an error that the real value would not.
         """
         budget = Budget()
-        functions: ChainMap[str, Function] = ChainMap({}, PURE_FUNCTIONS)
+        functions = dict(PURE_FUNCTIONS)
         missing_key = MissingKey.ERROR if self.options.error_on_missing_key else MissingKey.ZERO
         evaluator = Evaluator(self._tree, functions, budget, missing_key)
         external = ExternalFunctions(values, inputs, self.options, evaluator, budget)

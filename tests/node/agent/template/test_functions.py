@@ -12,8 +12,9 @@ from support.template_runs import normalize_error
 from support.template_values import build_secret, render, render_or_fail
 
 from strongroom_node.agent.template import SecretRead, TemplateError
-from strongroom_node.agent.template.functions import FUNCTION_NAMES
+from strongroom_node.agent.template.functions import EXTERNAL_FUNCTIONS, FUNCTION_NAMES, PURE_FUNCTIONS
 from strongroom_node.gotemplate import BUILTINS
+from strongroom_node.gotemplate.signatures import read_signature
 
 CASES = load_cases()
 
@@ -66,15 +67,21 @@ HOSTILE = [
 ]
 
 
+def list_argument_counts(name):
+    fixed, variadic, _ = read_signature(PURE_FUNCTIONS.get(name) or EXTERNAL_FUNCTIONS[name])
+    count = len(fixed) - (name in EXTERNAL_FUNCTIONS)  # without `self`
+    return (count + 1, count + 2) if variadic else (count,)
+
+
 @pytest.mark.integration
 @pytest.mark.parametrize("value", HOSTILE, ids=range(len(HOSTILE)))
 def test_no_error_contains_a_secret(value):
-    calls = [f"{name}{' $v' * count}" for name in sorted(FUNCTION_NAMES) for count in (1, 2, 3, 5)]
+    calls = [f"{name}{' $v' * count}" for name in sorted(FUNCTION_NAMES) for count in list_argument_counts(name)]
     calls += ["range $v }}{{ end", "range $a, $b := sprig_int $v }}{{ end", "index `a` $v", "$v.Int64.x", "add $v `a`"]
     values = {SecretRead("a"): build_secret(v=value)}
     results = [render_or_fail(f'{{{{ $v := (secret "a").Data.v }}}}{{{{ {call} }}}}', values) for call in calls]
     errors = [result for result in results if isinstance(result, TemplateError)]
-    assert len(errors) > len(FUNCTION_NAMES)
+    assert len(errors) > 40
     assert [error for error in errors if re.search("zq|90909", f"{error} {error.__context__} {error.__cause__}")] == []
 
 

@@ -192,7 +192,7 @@ class ExternalFunctions:
         return "".join(_ALPHANUMERIC[self._inputs.random_below(len(_ALPHANUMERIC))] for _ in range(length))
 
     def format_date(self, layout: str, date: Any) -> str:
-        """Format a time or Unix seconds in UTC. As in Sprig, any other value stands for the current time."""
+        """Format a time or Unix seconds in UTC. As in Sprig, any other value means the current time."""
         if isinstance(date, Time):
             return date.format(layout)
         return (Time(date * 1_000_000_000) if is_integer(date) else self.read_time()).format(layout)
@@ -202,7 +202,7 @@ class ExternalFunctions:
         return self._compile_regex(pattern).search(text) is not None
 
     def replace_regex(self, pattern: str, replacement: str, text: str) -> str:
-        """Replace every match. `$1` and `${name}` in the replacement stand for groups."""
+        """Replace every match. `$1` and `${name}` in the replacement refer to groups."""
         return self._compile_regex(pattern).replace_all(text, replacement)
 
     def replace_regex_in(self, pattern: str, text: str, replacement: str) -> str:
