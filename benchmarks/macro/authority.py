@@ -21,14 +21,14 @@ from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from strongroom_cluster.store import open_store
 from strongroom_node.engines.pki import ENGINE, records
-from strongroom_node.engines.pki.crl_publisher import REVOKED, authorities, publish, put_new
+from strongroom_node.engines.pki.crl_publisher import REVOKED, map_cas_to_issuers, publish_crl, put_pending_entry
 from strongroom_node.engines.pki.engine import CERTIFICATES
-from strongroom_node.engines.pki.inventory import index_keys, names_of
+from strongroom_node.engines.pki.inventory import build_index_keys, extract_indexed_names
 from strongroom_node.engines.pki.paths import tidy
-from strongroom_node.engines.pki.records import Revoked
-from strongroom_node.engines.pki.x509.certificate import Certificate
-from strongroom_node.engines.pki.x509.crl_builder import entry
-from strongroom_node.engines.pki.x509.serials import new_serial, serial_key
+from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.crl_builder import encode_entry
+from strongroom_node.engines.pki.x509.serials import format_serial_key, generate_serial
 from strongroom_node.sdk.certificates import encode_der
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -63,20 +63,26 @@ async def add(pki: Mounted, count: int, ttl: str, *, revoked: bool = False) -> N
     made = await pki.body("update", "issue/r", {"common_name": "a.example.com", "ttl": ttl})
     known = x509.load_pem_x509_certificate(made["certificate"].encode())
     der, number = encode_der(known), known.serial_number.to_bytes(20)
-    at, ends, names = der.index(number), int(known.not_valid_after_utc.timestamp()), tuple(names_of(Certificate(der)))
-    (authority,) = authorities(pki.engine)
+    at, ends, names = (
+        der.index(number),
+        int(known.not_valid_after_utc.timestamp()),
+        tuple(extract_indexed_names(ParsedCertificate(der))),
+    )
+    (authority,) = map_cas_to_issuers(pki.engine)
     for _ in range(count // BATCH):
         with pki.view.transaction() as tx:
-            for serial in [new_serial(pki.engine.now()) for _ in range(BATCH)]:
-                key = serial_key(serial)
+            for serial in [generate_serial(pki.engine.now()) for _ in range(BATCH)]:
+                key = format_serial_key(serial)
                 if revoked:
-                    note = Revoked(authority=authority, time=pki.engine.now(), ends=ends)
+                    note = RevocationRecord(authority=authority, time=pki.engine.now(), ends=ends)
                     tx.put(REVOKED + key, records.encode(note))
-                    put_new(tx, authority, ends, key, entry(serial, pki.engine.now()))
+                    put_pending_entry(tx, authority, ends, key, encode_entry(serial, pki.engine.now()))
                     continue
-                stored = records.Certificate(certificate=der[:at] + serial.to_bytes(20) + der[at + 20 :], role="r")
+                stored = records.StoredCertificate(
+                    certificate=der[:at] + serial.to_bytes(20) + der[at + 20 :], role="r"
+                )
                 tx.put(CERTIFICATES + key, records.encode(stored))
-                for one in index_keys(ends, key, names):
+                for one in build_index_keys(ends, key, names):
                     tx.put(one, b"")
         await tx.commit()
         pki.clock.advance(1)
@@ -130,7 +136,7 @@ async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
     async def tidied() -> None:
         await pki.request("update", "tidy", wanted)
         while (await pki.body("read", "tidy-status"))["state"] == "Running":
-            await tidy.tend(pki.engine)
+            await tidy.run_periodic_tidy(pki.engine)
 
     waited = await turns(asyncio.create_task(tidied()), issue)
     removed = (await pki.body("read", "tidy-status"))["cert_store_deleted_count"]
@@ -151,10 +157,10 @@ async def stored(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
 async def revoked(folder: Path, many: int) -> Iterator[tuple[str, float, float]]:
     """With many revoked certificates."""
     pki = await mounted(folder)
-    (authority,) = authorities(pki.engine)
+    (authority,) = map_cas_to_issuers(pki.engine)
     for _ in range(many // 50_000):
         await add(pki, 50_000, "24h", revoked=True)
-        await publish(pki.engine, authority)
+        await publish_crl(pki.engine, authority)
     made = await pki.body("update", "issue/r", {"common_name": "a.example.com"})
     began = time.process_time()
     await pki.request("update", "revoke", {"serial_number": made["serial_number"]})

@@ -41,7 +41,7 @@ async def test_a_rotation_resumes_although_the_password_may_not_be_set_twice(nod
         raise ConnectionError
 
     with monkeypatch.context() as patched:
-        patched.setattr("strongroom_node.engines.database.password_rotation.Rotation.log_in", stop)
+        patched.setattr("strongroom_node.engines.database.password_rotation.PasswordRotation.log_in", stop)
         with pytest.raises(ConnectionError):
             await node.ask("update", "database/rotate-role/static")
     await node.ask("update", "database/rotate-role/static")

@@ -19,7 +19,7 @@ from support.strict_aws import keys_of
 
 from strongroom_node.engines.aws import users as aws_users
 from strongroom_node.engines.database.plugins import postgresql
-from strongroom_node.engines.database.plugins.port import SILENCE_SECONDS
+from strongroom_node.engines.database.plugins.port import CHANGE_TIMEOUT_SECONDS
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -161,13 +161,13 @@ class AWS:
 @contextmanager
 def running_outsides() -> Iterator[tuple[Outside, ...]]:
     """All of them, with shorter waits than in the product."""
-    begin = postgresql._BEGIN.replace(f"{SILENCE_SECONDS}s", f"{STATEMENT_SECONDS}s")
+    begin = postgresql._BEGIN.replace(f"{CHANGE_TIMEOUT_SECONDS}s", f"{STATEMENT_SECONDS}s")
     with (
         running_postgres() as server,
         running_moto() as moto,
         patch.object(postgresql, "_BEGIN", begin),
         patch.object(postgresql.PostgreSQL, "statement_seconds", STATEMENT_SECONDS),
         patch.object(aws_rotation, "KEY_POLL_SECONDS", 0.1),
-        patch.object(aws_users, "WAIT_SECONDS", WAIT_SECONDS),
+        patch.object(aws_users, "IN_FLIGHT_SECONDS_MAX", WAIT_SECONDS),
     ):
         yield Database(server), AWS(moto)

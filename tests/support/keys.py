@@ -12,21 +12,21 @@ from strongroom_node.sdk.certificates import encode_pem
 
 
 def sequence(*parts):
-    return der.element(der.SEQUENCE, b"".join(parts))
+    return der.encode_element(der.SEQUENCE, b"".join(parts))
 
 
 def pkcs8(algorithm, key):
-    return sequence(der.integer(0), algorithm, der.element(der.OCTET_STRING, key))
+    return sequence(der.encode_integer(0), algorithm, der.encode_element(der.OCTET_STRING, key))
 
 
 _PRIME = 2**4423 - 1
 """Large enough that the library's primality test takes seconds."""
-_DH = sequence(bytes.fromhex("06092a864886f70d010301"), sequence(der.integer(_PRIME), der.integer(2)))
-_DSA = sequence(bytes.fromhex("06072a8648ce380401"), sequence(*map(der.integer, (_PRIME, _PRIME // 2, 2))))
+_DH = sequence(bytes.fromhex("06092a864886f70d010301"), sequence(der.encode_integer(_PRIME), der.encode_integer(2)))
+_DSA = sequence(bytes.fromhex("06072a8648ce380401"), sequence(*map(der.encode_integer, (_PRIME, _PRIME // 2, 2))))
 _PSS = sequence(bytes.fromhex("06092a864886f70d01010a"))
-DH_PUBLIC = sequence(_DH, der.bits(der.integer(5)))
-DH_PRIVATE = pkcs8(_DH, der.integer(5))
-DSA_PRIVATE = pkcs8(_DSA, der.integer(5))
+DH_PUBLIC = sequence(_DH, der.encode_bit_string(der.encode_integer(5)))
+DH_PRIVATE = pkcs8(_DH, der.encode_integer(5))
+DSA_PRIVATE = pkcs8(_DSA, der.encode_integer(5))
 
 
 @functools.cache
@@ -37,7 +37,7 @@ def rsa_key():
 
 def pkcs1(n, e, d, p, q):
     """Encode an RSA private key from any numbers."""
-    return sequence(*map(der.integer, (0, n, e, d, p, q, d % (p - 1), d % (q - 1), pow(q, -1, p))))
+    return sequence(*map(der.encode_integer, (0, n, e, d, p, q, d % (p - 1), d % (q - 1), pow(q, -1, p))))
 
 
 def forged_key(public):
@@ -59,12 +59,16 @@ def pss_private(key):
 
 
 def pss_public(key):
-    return sequence(_PSS, der.bits(key.public_key().public_bytes(Encoding.DER, PublicFormat.PKCS1)))
+    return sequence(_PSS, der.encode_bit_string(key.public_key().public_bytes(Encoding.DER, PublicFormat.PKCS1)))
 
 
 def replace_key(signed, public):
     """Return a certificate or CSR in DER with another SubjectPublicKeyInfo. Its signature is no longer valid."""
     whole = signed.public_bytes(Encoding.DER)
-    body = der.part(whole, 0)
-    old = der.part(body, 6 if isinstance(signed, x509.Certificate) else 2)
-    return sequence(sequence(body[der.content_at(body) :].replace(old, public)), der.part(whole, 1), der.part(whole, 2))
+    body = der.get_member(whole, 0)
+    old = der.get_member(body, 6 if isinstance(signed, x509.Certificate) else 2)
+    return sequence(
+        sequence(body[der.find_content_offset(body) :].replace(old, public)),
+        der.get_member(whole, 1),
+        der.get_member(whole, 2),
+    )

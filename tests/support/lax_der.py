@@ -3,8 +3,8 @@
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from strongroom_node.engines.pki.x509.der import element
-from strongroom_node.engines.pki.x509.keypair import public_der
+from strongroom_node.engines.pki.x509.der import encode_element
+from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.sdk.certificates import encode_pem
 
 KEY = ec.generate_private_key(ec.SECP256R1())
@@ -13,19 +13,19 @@ _h = bytes.fromhex
 
 
 def sequence(*parts):
-    return element(0x30, b"".join(parts))
+    return encode_element(0x30, b"".join(parts))
 
 
 def _attribute(oid, tag, value):
-    return sequence(_h(f"06035504{oid:02x}"), element(tag, value))
+    return sequence(_h(f"06035504{oid:02x}"), encode_element(tag, value))
 
 
 def _name(*rdns):
-    return sequence(*(element(0x31, rdn) for rdn in rdns))
+    return sequence(*(encode_element(0x31, rdn) for rdn in rdns))
 
 
 def _extension(oid, value, critical=""):
-    return sequence(_h(f"0603551d{oid:02x}{critical}"), element(0x04, value))
+    return sequence(_h(f"0603551d{oid:02x}{critical}"), encode_element(0x04, value))
 
 
 _COMMON_NAME = _attribute(3, 0x0C, b"a.example.com")
@@ -40,16 +40,16 @@ _SUBJECTS = {
     "common name of 80 bytes": _name(_attribute(3, 0x0C, ("Я " + "Я" * 38).encode())),
 }
 _EXTENSIONS = {
-    "explicit critical FALSE": _extension(17, sequence(element(0x82, b"a.example.com")), "010100"),
+    "explicit critical FALSE": _extension(17, sequence(encode_element(0x82, b"a.example.com")), "010100"),
     "key usage with trailing zeros": _extension(15, _h("0303008600")),
     "encipherOnly without keyAgreement": _extension(15, _h("03020087")),
-    "ediPartyName": _extension(17, sequence(element(0xA5, element(0xA1, element(0x0C, b"x"))))),
+    "ediPartyName": _extension(17, sequence(encode_element(0xA5, encode_element(0xA1, encode_element(0x0C, b"x"))))),
     "policy notice with non-ASCII VisibleString": _extension(
         32,
         sequence(sequence(_h("06022a03"), sequence(sequence(_h("06082b06010505070202"), sequence(_h("1a02c3a9")))))),
     ),
     "name constraint with explicit minimum": _extension(
-        30, sequence(element(0xA0, sequence(element(0x82, b"example.com"), _h("800100"))))
+        30, sequence(encode_element(0xA0, sequence(encode_element(0x82, b"example.com"), _h("800100"))))
     ),
 }
 _CHALLENGE = _h("06092a864886f70d010907")
@@ -59,10 +59,10 @@ CSR_VARIANTS = {
     "explicit cA FALSE": {"extensions": _extension(19, _h("3003010100"))},
     "unsorted attributes": {
         "extensions": _extension(15, _h("03020780")),
-        "attributes": sequence(_CHALLENGE, element(0x31, _h("130161"))),
+        "attributes": sequence(_CHALLENGE, encode_element(0x31, _h("130161"))),
     },
-    "attribute with two values": {"attributes": sequence(_CHALLENGE, element(0x31, _h("130162130161")))},
-    "attribute without a value": {"attributes": sequence(_CHALLENGE, element(0x31, b""))},
+    "attribute with two values": {"attributes": sequence(_CHALLENGE, encode_element(0x31, _h("130162130161")))},
+    "attribute without a value": {"attributes": sequence(_CHALLENGE, encode_element(0x31, b""))},
     "ECDSA with NULL parameters": {"algorithm": _ECDSA_SHA256 + "0500"},
     "version 2": {"version": 2},
 }
@@ -77,7 +77,7 @@ CA_VARIANTS = {
 
 def _sign(body, key, algorithm, arguments):
     signature = key.sign(body, *(arguments or (ec.ECDSA(SHA256()),)))
-    return sequence(body, sequence(_h(algorithm)), element(0x03, b"\0" + signature))
+    return sequence(body, sequence(_h(algorithm)), encode_element(0x03, b"\0" + signature))
 
 
 def build_lax_csr(
@@ -85,8 +85,13 @@ def build_lax_csr(
 ):
     """Return a CSR in PEM. `attributes` follow the extension request, and `arguments` are those of `key.sign`."""
     if extensions:
-        attributes = sequence(_h("06092a864886f70d01090e"), element(0x31, sequence(extensions))) + attributes
-    body = sequence(element(0x02, bytes([version])), subject, public_der(key.public_key()), element(0xA0, attributes))
+        attributes = sequence(_h("06092a864886f70d01090e"), encode_element(0x31, sequence(extensions))) + attributes
+    body = sequence(
+        encode_element(0x02, bytes([version])),
+        subject,
+        encode_public_der(key.public_key()),
+        encode_element(0xA0, attributes),
+    )
     return encode_pem("CERTIFICATE REQUEST", _sign(body, key, algorithm, arguments))
 
 
@@ -97,12 +102,12 @@ def build_ca(*, subject=_NAME, extensions=b"", serial=b"\1", not_before=b"200101
         extensions += _extension(15, _h("03020106"))
     body = sequence(
         _h("a003020102"),
-        element(0x02, serial),
+        encode_element(0x02, serial),
         sequence(_h(_ECDSA_SHA256)),
         subject,
-        sequence(element(0x17, not_before), element(0x17, b"490101000000Z")),
+        sequence(encode_element(0x17, not_before), encode_element(0x17, b"490101000000Z")),
         subject,
-        public_der(KEY.public_key()),
-        element(0xA3, sequence(extensions)),
+        encode_public_der(KEY.public_key()),
+        encode_element(0xA3, sequence(extensions)),
     )
     return encode_pem("CERTIFICATE", _sign(body, KEY, _ECDSA_SHA256, ()))

@@ -20,7 +20,7 @@ BUILTIN: Final[dict[str, str]] = {
 }
 
 
-def load(name: str) -> EngineType:
+def load_auth_method(name: str) -> EngineType:
     """Return the auth method with this name. Raise KeyError if it is not in `BUILTIN`."""
     engine: EngineType = import_module(BUILTIN[name]).ENGINE
     return engine if engine.name == name else replace(engine, name=name)

@@ -17,7 +17,7 @@ from strongroom_node.core.system_view import EngineServices
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
 from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
 from strongroom_node.core.wrapping import ResponseWrapper
-from strongroom_node.engines.identity import identity_type
+from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
@@ -103,7 +103,7 @@ def build_components(
     plugins.register(
         declare_token_type(tokens, CoreTokenSupport(mounts, router, policies, identity, rights, expiration))
     )
-    plugins.register(identity_type(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
+    plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
     return Components(
         config=config,
         now=now,

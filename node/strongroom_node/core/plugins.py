@@ -41,9 +41,9 @@ class PluginCatalog:
         if found is not None:
             return found
         if is_auth and name in auth_registry.BUILTIN:
-            return auth_registry.load(name)
+            return auth_registry.load_auth_method(name)
         if not is_auth and name in engine_registry.BUILTIN:
-            return engine_registry.load(name)
+            return engine_registry.load_engine_type(name)
         point = self._outside.get((name, is_auth))
         if point is None:
             available = ", ".join(self.list_names("auth" if is_auth else "secret"))

@@ -27,7 +27,7 @@ LEGACY_TYPES: Final[dict[str, str]] = {"generic": "kv"}
 """Former names of engines. Unlike an alias, a legacy name remains the type that the mount reports."""
 
 
-def load(name: str) -> EngineType:
+def load_engine_type(name: str) -> EngineType:
     """Import and return the engine type with this name. Raise KeyError if it is not in `BUILTIN`."""
     engine: EngineType = import_module(BUILTIN[name]).ENGINE
     return engine

@@ -119,7 +119,7 @@ class _Search:
         custom_metadata = {} if secret is None else secret.custom or {}
         if not self._query.where.items() <= custom_metadata.items():
             return None
-        version = None if secret is None else secret.version(secret.current)
+        version = None if secret is None else secret.get_version(secret.current)
         return {
             "path": mount.path + name,
             "mount": mount.path,
@@ -127,7 +127,7 @@ class _Search:
             "kv_version": 2 if is_versioned_mount(mount) else 1,
             "version": None if secret is None or version is None else secret.current,
             "updated_time": None if version is None else format_micros(version.created),
-            "deleted": None if version is None else version.is_gone(micros(self._engine.parts.now())),
+            "deleted": None if version is None else version.is_deleted_or_destroyed(micros(self._engine.parts.now())),
         }
 
 

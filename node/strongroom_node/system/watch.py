@@ -118,7 +118,9 @@ def _look_up_lease(parts: Components, entry: TokenEntry, lease_id: str) -> int |
     return 0 if 0 < lease.expire_time <= parts.now() else 1
 
 
-def _look_up_path(parts: Components, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
+def _look_up_path(
+    parts: Components, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool
+) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
     A denial does not reveal whether the path exists.

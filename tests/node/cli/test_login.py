@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault
 
-from strongroom_node.auth.aws.caller import read_request
-from strongroom_node.auth.aws.engine import Client
+from strongroom_node.auth.aws.caller import parse_signed_request
+from strongroom_node.auth.aws.engine import ClientConfig
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 
@@ -166,7 +166,7 @@ def test_aws_signs_and_keeps_its_keys(strongroom, vault: FakeVault) -> None:
     assert strongroom(*words, **keys).code == 0
     assert strongroom(*words, "aws_access_key_id=BK", "aws_secret_access_key=s3cret", **keys).code == 0
     for asked, key in zip(vault.asked, ("AK", "BK"), strict=True):
-        request = read_request(asked.json, Client(iam_server_id_header_value="vault.test"))
+        request = parse_signed_request(asked.json, ClientConfig(iam_server_id_header_value="vault.test"))
         assert f"Credential={key}/" in request.headers["authorization"]
         assert request.headers["host"] == "sts.eu-west-1.amazonaws.com"
         assert "s3cret" not in str(asked.json)

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
-from strongroom_node.engines.pki.role_policy import KeyKind
+from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.sdk.errors import Unavailable
 
@@ -32,8 +32,8 @@ async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
     await node.ask("update", "sys/mounts/transit", type="transit")
     await node.ask("update", "sys/mounts/pki", type="pki")
     await node.ask("update", "transit/keys/app", type="rsa-2048")
-    made, release = keypair.make(KeyKind("rsa", 2048)), threading.Event()
-    monkeypatch.setattr(keypair, "make", lambda _kind: release.wait() and made)
+    made, release = keypair.generate_key(KeySpec("rsa", 2048)), threading.Event()
+    monkeypatch.setattr(keypair, "generate_key", lambda _kind: release.wait() and made)
     ask = partial(node.ask, "update", "pki/keys/generate/internal", key_type="rsa")
     keys = [asyncio.ensure_future(ask()) for _ in range(60)]
     await asyncio.sleep(0)

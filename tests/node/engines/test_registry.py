@@ -9,7 +9,7 @@ from strongroom_node.engines import registry
 
 @pytest.mark.parametrize("name", sorted(registry.BUILTIN))
 def test_every_engine_loads_under_its_name(name):
-    engine = registry.load(name)
+    engine = registry.load_engine_type(name)
     assert engine.name == name
     assert not engine.is_auth
     paths = engine.paths_for(a_mount(name)) if engine.paths_for else engine.paths
@@ -19,7 +19,7 @@ def test_every_engine_loads_under_its_name(name):
 
 @pytest.mark.parametrize("name", sorted(auth_registry.BUILTIN))
 def test_every_auth_method_loads_under_its_name(name):
-    method = auth_registry.load(name)
+    method = auth_registry.load_auth_method(name)
     assert method.name == name
     assert method.is_auth
     assert any(path.unauthenticated for path in method.paths)
@@ -28,7 +28,7 @@ def test_every_auth_method_loads_under_its_name(name):
 
 def test_aliases_stand_for_engines_that_exist():
     for kind, options in registry.ALIASES.values():
-        registry.load(kind).prepare(a_mount(kind, options=options))
+        registry.load_engine_type(kind).prepare(a_mount(kind, options=options))
 
 
 def test_other_names_are_unknown():

@@ -9,10 +9,10 @@ from support.certificates import Authority, unknown
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.aws import ENGINE as AWS
-from strongroom_node.auth.jwt.jws import key_of_pem
-from strongroom_node.auth.kubernetes.account import read_key
+from strongroom_node.auth.jwt.jws import load_pem_key
+from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.engines.database.plugins.port import TLSFiles
-from strongroom_node.engines.database.plugins.tls import client_context
+from strongroom_node.engines.database.plugins.tls import build_client_context
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.certificates import encode_pem, read_certificates
 from strongroom_node.sdk.encoding import encode_base64
@@ -23,7 +23,7 @@ from strongroom_node.sdk.web import create_tls_context
 USERS = {
     "web": create_tls_context,
     "ldap": lambda pem: Settings(certificate=pem).tls(),
-    "database": lambda pem: client_context("verify-full", TLSFiles(authority=pem)),
+    "database": lambda pem: build_client_context("verify-full", TLSFiles(authority=pem)),
     "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).context(),
 }
 
@@ -61,7 +61,7 @@ def damaged(damage):
     return encode_pem("CERTIFICATE", whole.replace(*damage))
 
 
-@pytest.mark.parametrize("read", [key_of_pem, read_key])
+@pytest.mark.parametrize("read", [load_pem_key, load_public_key])
 @pytest.mark.parametrize("damage", [VERSION, UNKNOWN_CURVE, WRONG_POINT])
 def test_a_key_that_cannot_be_read_is_refused(read, damage):
     with pytest.raises(ValueError, match="no key"):

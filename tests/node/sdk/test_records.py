@@ -10,7 +10,7 @@ from support.record_suite import EXAMPLES, NAMES, check_records, record_paths
 
 from strongroom_node.auth import registry as auth
 from strongroom_node.engines import registry as engines
-from strongroom_node.engines.identity import identity_type
+from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest
@@ -25,10 +25,10 @@ SECRETS = [f"secrets/{name}" if name in auth.BUILTIN else name for name in engin
 
 def type_named(name, identity=None):
     if name == "identity":
-        return identity_type(identity, {}.get, list)
+        return declare_identity_engine(identity, {}.get, list)
     if name == "token":
         return replace(tokens.ENGINE, make=_token_engine)
-    return engines.load(name.removeprefix("secrets/")) if name in SECRETS else auth.load(name)
+    return engines.load_engine_type(name.removeprefix("secrets/")) if name in SECRETS else auth.load_auth_method(name)
 
 
 def _token_engine(context):

@@ -11,9 +11,9 @@ ENGINE = EngineType(
     paths=(*roles.PATHS, *role_fields.PATHS, *secret_ids.PATHS, *tidy.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
-    alias_of_login=login.alias_of_login,
-    role_of_login=login.role_of_login,
+    alias_of_login=login.resolve_login_alias,
+    role_of_login=login.resolve_login_role,
     renew_login=login.renew,
-    periodic=tidy.sweep,
+    periodic=tidy.delete_obsolete_secret_ids,
     help="A role id says who logs in, a secret id proves it; who gets the one need not have the other.",
 )

@@ -13,7 +13,7 @@ from strongroom_storage.transaction import Transaction
 
 ROLE_IDS: Final = "role-id/"
 """`role-id/<hash of the role ID>` holds the name of the role."""
-GONE: Final = "gone/"
+DELETED_ROLES: Final = "gone/"
 """`gone/<folder>` marks the secret IDs of a deleted role for removal by the periodic sweep."""
 
 ROLE_ID_CHARACTERS_MAX: Final = 256
@@ -42,7 +42,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Role {self.token}>"
 
 
-def role_id_path(role_id: str) -> str:
+def build_role_id_path(role_id: str) -> str:
     """Return the index key of a role ID. The key is a hash, because a role ID may be any string."""
     return ROLE_IDS + blake2b(role_id.encode("utf-8", "surrogatepass"), digest_size=32).hexdigest()
 
@@ -55,14 +55,14 @@ def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after
     if before is not None and after is not None and before.role_id == after.role_id:
         return
     if after is not None:
-        place = role_id_path(after.role_id)
+        place = build_role_id_path(after.role_id)
         if tx.get(place) is not None:
             raise BadRequest("role_id already in use")
         tx.put(place, name.encode())
     if before is not None:
-        tx.delete(role_id_path(before.role_id))
+        tx.delete(build_role_id_path(before.role_id))
         if after is None:
-            tx.put(GONE + before.folder, b"")
+            tx.put(DELETED_ROLES + before.folder, b"")
 
 
 ROLES: Final = Records("role/", Role, field="role_name", on_change=_update_role_id_index)
@@ -71,12 +71,12 @@ ROLES: Final = Records("role/", Role, field="role_name", on_change=_update_role_
 class AppRoleEngine(Engine):
     """An AppRole mount."""
 
-    def role(self, name: str) -> Role | None:
+    def get_role(self, name: str) -> Role | None:
         """Return the role with this lowercase name, or None."""
         return ROLES.get(self.view, name)
 
-    def role_by_id(self, role_id: str) -> tuple[str, Role] | None:
+    def find_role_by_id(self, role_id: str) -> tuple[str, Role] | None:
         """Return the name and the role for a role ID, or None."""
-        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(role_id_path(role_id))
-        role = None if name is None else self.role(name.decode())
+        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(build_role_id_path(role_id))
+        role = None if name is None else self.get_role(name.decode())
         return None if name is None or role is None else (name.decode(), role)

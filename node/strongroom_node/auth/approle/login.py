@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
-from strongroom_node.auth.approle.secret_id_store import SecretID, find, key_of, use
+from strongroom_node.auth.approle.secret_id_store import SecretID, build_key, consume_use, find_secret_id
 from strongroom_node.sdk.cidr import is_address_allowed, is_within
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
@@ -28,17 +28,17 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
     role_id, secret_id = str(request.get("role_id", "")), str(request.get("secret_id", ""))
     if not role_id:
         raise BadRequest("missing role_id")
-    name, role = engine.role_by_id(role_id) or ("", _NO_ROLE)
+    name, role = engine.find_role_by_id(role_id) or ("", _NO_ROLE)
     if not role.bind_secret_id:
         return _build_login_response(name, role, None, request)
     if not secret_id:
         raise BadRequest("missing secret_id")
-    key = key_of(role, secret_id)
-    secret = find(engine, key)
+    key = build_key(role, secret_id)
+    secret = find_secret_id(engine, key)
     if secret is None:
         raise CredentialsInvalid(INVALID)
     response = _build_login_response(name, role, secret, request)
-    if secret.uses_left and not await use(engine, key):
+    if secret.uses_left and not await consume_use(engine, key):
         raise CredentialsInvalid(INVALID)
     return response
 
@@ -71,22 +71,22 @@ def _build_login_response(name: str, role: Role, secret: SecretID | None, reques
     )
 
 
-def role_of_login(engine: AppRoleEngine, request: Request) -> str:
+def resolve_login_role(engine: AppRoleEngine, request: Request) -> str:
     """Return the name of the role that the request's role ID belongs to, or ""."""
-    found = engine.role_by_id(str(request.get("role_id", "")))
+    found = engine.find_role_by_id(str(request.get("role_id", "")))
     return "" if found is None else found[0]
 
 
 async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
     """Renew a token with the role's current TTLs. Raise BadRequest if the role no longer exists."""
     token = request.auth
-    role = None if token is None else engine.role(token.meta.get("role_name", ""))
+    role = None if token is None else engine.get_role(token.meta.get("role_name", ""))
     if token is None or role is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
     return Response(login=Renewal(token=role.token))
 
 
-def alias_of_login(request: Request) -> str:
+def resolve_login_alias(request: Request) -> str:
     """Return the role ID, by which user lockout counts failures. Return "" if it is too long to be valid."""
     role_id = str(request.fields.get("role_id", ""))
     return role_id if len(role_id) <= ROLE_ID_CHARACTERS_MAX else ""

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
-from strongroom_node.auth.approle.roles import NAME_FIELD, ROLE_FIELDS, describe, update
+from strongroom_node.auth.approle.roles import NAME_FIELD, ROLE_FIELDS, describe_role, update
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.path import Path
@@ -26,7 +26,7 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
 
     async def read(engine: AppRoleEngine, request: Request) -> Response | None:
         role = ROLES.find(engine, request)
-        return None if role is None else Response(data={field: describe(role)[field]})
+        return None if role is None else Response(data={field: describe_role(role)[field]})
 
     async def write(engine: AppRoleEngine, request: Request) -> Response | None:
         if not any(request.has(name) for name in names):

@@ -29,7 +29,7 @@ ROLE_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def describe(role: Role) -> dict[str, Any]:
+def describe_role(role: Role) -> dict[str, Any]:
     """Return a role in API format, without its role ID."""
     return {
         "bind_secret_id": role.bind_secret_id,
@@ -41,7 +41,7 @@ def describe(role: Role) -> dict[str, Any]:
     }
 
 
-def changed(role: Role, request: Request) -> Role:
+def apply_role_fields(role: Role, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     cidrs = request.fields.get("secret_id_bound_cidrs", request.fields.get("bound_cidr_list"))
     blocks = role.secret_id_bound_cidrs if cidrs is None else parse_blocks(cidrs)
@@ -67,14 +67,14 @@ def _create_or_update_role(before: Role | None, request: Request) -> Role:
         )
     elif request.get("local_secret_ids", before.local_secret_ids) != before.local_secret_ids:
         raise BadRequest("local_secret_ids can only be modified during role creation")
-    return changed(before, request)
+    return apply_role_fields(before, request)
 
 
 def _update_existing_role(before: Role | None, request: Request) -> Role:
     """Return the updated role. Raise UnsupportedPath if the role does not exist."""
     if before is None:
         raise UnsupportedPath
-    return changed(before, request)
+    return apply_role_fields(before, request)
 
 
 async def update(engine: AppRoleEngine, request: Request) -> Response | None:
@@ -105,7 +105,7 @@ PATHS = (
             **ROLE_FIELDS,
             "local_secret_ids": Bool("Keep secret ids in this cluster alone; fixed once the role exists."),
         },
-        describe=describe,
+        describe=describe_role,
         decide=_create_or_update_role,
         has_create=True,
         help="Manage roles.",

@@ -34,12 +34,12 @@ class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     bound_cidrs: tuple[str, ...] = ()
     token_bound_cidrs: tuple[str, ...] = ()
 
-    def is_alive(self, now: float) -> bool:
+    def is_unexpired(self, now: float) -> bool:
         """Return whether the secret ID is unexpired. Remaining uses are not checked."""
         return not self.expires or now < self.expires
 
 
-def key_of(role: Role, secret_id: str) -> str:
+def build_key(role: Role, secret_id: str) -> str:
     """Return a secret ID's storage key: its role's prefix and its keyed BLAKE2b-256 (RFC 7693, section 2.9).
 
     Reading the store therefore reveals no secret IDs, and the timing of a lookup does not show how close a guess was.
@@ -48,19 +48,19 @@ def key_of(role: Role, secret_id: str) -> str:
     return f"{role.folder}/{blake2b(text, key=role.hash_key, digest_size=32).hexdigest()}"
 
 
-def find(engine: AppRoleEngine, key: str) -> SecretID | None:
+def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
     """Return the unexpired secret ID record with this key, or None."""
     found = engine.view.get_checked(SECRET_IDS + key, decode)
-    return found if found is not None and found.is_alive(engine.system.now()) else None
+    return found if found is not None and found.is_unexpired(engine.system.now()) else None
 
 
-def find_in(tx: Transaction, key: str, now: float) -> SecretID | None:
+def find_in_transaction(tx: Transaction, key: str, now: float) -> SecretID | None:
     """Return the unexpired secret ID record with this key, as the transaction sees it."""
     found = tx.get_checked(SECRET_IDS + key, decode)
-    return found if found is not None and found.is_alive(now) else None
+    return found if found is not None and found.is_unexpired(now) else None
 
 
-def key_of_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | None:
+def find_key_by_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | None:
     """Return the storage key of the secret ID with this accessor, or None."""
     if not accessor or "/" in accessor:
         return None
@@ -68,16 +68,16 @@ def key_of_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> str | N
     return None if digest is None else f"{role.folder}/{digest.decode()}"
 
 
-def put_new(tx: Transaction, key: str, secret: SecretID) -> None:
+def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
     """Write a secret ID record with its accessor and expiry index entries."""
     folder, _, digest = key.partition("/")
     tx.put(SECRET_IDS + key, encode(secret))
     tx.put(f"{ACCESSORS}{folder}/{secret.accessor}", digest.encode())
     if secret.expires:
-        tx.put(DUE + due_key(secret.expires, key), b"")
+        tx.put(DUE + build_due_key(secret.expires, key), b"")
 
 
-def remove(tx: Transaction, key: str) -> None:
+def delete_secret_id(tx: Transaction, key: str) -> None:
     """Delete a secret ID record and its index entries, if it exists."""
     secret = tx.get_checked(SECRET_IDS + key, decode)
     if secret is None:
@@ -85,18 +85,18 @@ def remove(tx: Transaction, key: str) -> None:
     tx.delete(SECRET_IDS + key)
     tx.delete(f"{ACCESSORS}{key.partition('/')[0]}/{secret.accessor}")
     if secret.expires:
-        tx.delete(DUE + due_key(secret.expires, key))
+        tx.delete(DUE + build_due_key(secret.expires, key))
 
 
-async def use(engine: AppRoleEngine, key: str) -> bool:
+async def consume_use(engine: AppRoleEngine, key: str) -> bool:
     """Consume one use, or return False if none is left. Concurrent logins cannot exceed the use limit."""
     now = engine.system.now()
     with engine.view.transaction() as tx:
-        secret = find_in(tx, key, now)
+        secret = find_in_transaction(tx, key, now)
         if secret is None:
             return False
         if secret.uses_left == 1:
-            remove(tx, key)
+            delete_secret_id(tx, key)
         else:
             after = msgspec.structs.replace(secret, uses_left=secret.uses_left - 1, updated=now)
             tx.put(SECRET_IDS + key, encode(after))
@@ -104,12 +104,12 @@ async def use(engine: AppRoleEngine, key: str) -> bool:
     return True
 
 
-def due_key(at: float, key: str) -> str:
+def build_due_key(at: float, key: str) -> str:
     """Return the index key under `due/`. The time is rounded up, so that nothing is deleted before it expires."""
     return f"{math.ceil(at * 1000):016x}/{key}"
 
 
-def parse_due(place: str) -> tuple[float, str]:
+def parse_due_key(place: str) -> tuple[float, str]:
     """Split an index key under `due/` into the expiry time and the secret ID's key."""
     at, _, key = place.partition("/")
     return int(at, 16) / 1000, key

@@ -7,12 +7,12 @@ from strongroom_node.auth.approle.roles import NAME_FIELD
 from strongroom_node.auth.approle.secret_id_store import (
     ACCESSORS,
     SecretID,
-    find,
-    find_in,
-    key_of,
-    key_of_accessor,
-    put_new,
-    remove,
+    build_key,
+    delete_secret_id,
+    find_in_transaction,
+    find_key_by_accessor,
+    find_secret_id,
+    put_secret_id,
 )
 from strongroom_node.sdk.cidr import is_within, parse_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -35,7 +35,7 @@ async def generate(engine: AppRoleEngine, request: Request) -> Response | None:
     return await _create_secret_id(engine, request, random_uuid())
 
 
-async def assign(engine: AppRoleEngine, request: Request) -> Response | None:
+async def register_custom(engine: AppRoleEngine, request: Request) -> Response | None:
     """Register a custom secret ID that the caller provides."""
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
@@ -52,11 +52,11 @@ async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: 
         if role is None:
             raise NotFound(f'role "{name}" does not exist')
         secret = _build_record(role, request, now, engine.system.max_lease_ttl())
-        key = key_of(role, secret_id)
-        if find_in(tx, key, now) is not None:
+        key = build_key(role, secret_id)
+        if find_in_transaction(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
-        remove(tx, key)  # an expired record may not have been swept yet
-        put_new(tx, key, secret)
+        delete_secret_id(tx, key)  # an expired record may not have been swept yet
+        put_secret_id(tx, key, secret)
     await tx.commit()
     data = {
         "secret_id": secret_id,
@@ -111,7 +111,7 @@ async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | 
 
 async def look_up(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of a secret ID, or no response if it does not exist."""
-    secret = find(engine, _find_key_by_secret_id(engine, request))
+    secret = find_secret_id(engine, _find_key_by_secret_id(engine, request))
     return None if secret is None else Response(data=_describe_secret_id(secret))
 
 
@@ -123,7 +123,7 @@ async def destroy(engine: AppRoleEngine, request: Request) -> Response | None:
 
 async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of the secret ID with this accessor. Raise NotFound if there is none."""
-    secret = find(engine, _find_key_by_accessor(engine, request))
+    secret = find_secret_id(engine, _find_key_by_accessor(engine, request))
     if secret is None:
         raise NotFound(_NO_ACCESSOR)
     return Response(data=_describe_secret_id(secret))
@@ -142,7 +142,7 @@ async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) 
     """
     name = ROLES.key(request)
     with engine.view.transaction() as tx:
-        remove(tx, key)
+        delete_secret_id(tx, key)
         role = ROLES.get(tx, name)
         if role is not None:
             ROLES.put(tx, name, role, role)
@@ -154,7 +154,7 @@ _NO_ACCESSOR: Final = "no secret id of the role has this accessor"
 
 def _require_role(engine: AppRoleEngine, request: Request) -> Role:
     name = ROLES.key(request)
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f'role "{name}" does not exist')
     return role
@@ -165,7 +165,7 @@ def _find_key_by_secret_id(engine: AppRoleEngine, request: Request) -> str:
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
         raise BadRequest("missing secret_id")
-    return key_of(_require_role(engine, request), secret_id)
+    return build_key(_require_role(engine, request), secret_id)
 
 
 def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
@@ -173,7 +173,7 @@ def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
     accessor = str(request.get("secret_id_accessor", ""))
     if not accessor:
         raise BadRequest("missing secret_id_accessor")
-    key = key_of_accessor(engine, _require_role(engine, request), accessor)
+    key = find_key_by_accessor(engine, _require_role(engine, request), accessor)
     if key is None:
         raise NotFound(_NO_ACCESSOR)
     return key
@@ -228,7 +228,7 @@ PATHS = (
     Path(
         "role/{role_name}/custom-secret-id",
         fields={**_NEW_FIELDS, **_SECRET_ID_FIELD},
-        update=assign,
+        update=register_custom,
         answer=_NEW_SECRET_ID,
         help="Make a secret id of the caller's choice.",
     ),

@@ -2,19 +2,19 @@
 
 from typing import Final
 
-from strongroom_node.auth.approle.engine import GONE, AppRoleEngine
-from strongroom_node.auth.approle.secret_id_store import ACCESSORS, DUE, SECRET_IDS, parse_due, remove
+from strongroom_node.auth.approle.engine import DELETED_ROLES, AppRoleEngine
+from strongroom_node.auth.approle.secret_id_store import ACCESSORS, DUE, SECRET_IDS, delete_secret_id, parse_due_key
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 """Number of secret IDs deleted in one transaction; a few milliseconds of work."""
 PAGES_MAX: Final = 64
 """Maximum number of transactions per tidy request. The sweep, which runs every minute, deletes the rest."""
 
 
-async def sweep(engine: AppRoleEngine) -> None:
+async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> None:
     """Delete all expired secret IDs and those of deleted roles."""
     while await _sweep_page(engine):
         pass
@@ -23,18 +23,18 @@ async def sweep(engine: AppRoleEngine) -> None:
 async def _sweep_page(engine: AppRoleEngine) -> bool:
     """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
-    due = [place for place in engine.view.walk(DUE, limit=PAGE) if parse_due(place)[0] <= now]
-    gone = engine.view.list_page(GONE, limit=1)
+    due = [place for place in engine.view.walk(DUE, limit=PAGE_SIZE) if parse_due_key(place)[0] <= now]
+    gone = engine.view.list_page(DELETED_ROLES, limit=1)
     if not due and not gone:
         return False
     with engine.view.transaction() as tx:
         for place in due:
-            remove(tx, parse_due(place)[1])
+            delete_secret_id(tx, parse_due_key(place)[1])
             tx.delete(DUE + place)
         for folder in gone:
-            left = [tx.delete_tree(f"{kind}{folder}/", PAGE) == PAGE for kind in (SECRET_IDS, ACCESSORS)]
+            left = [tx.delete_tree(f"{kind}{folder}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)]
             if not any(left):
-                tx.delete(GONE + folder)
+                tx.delete(DELETED_ROLES + folder)
     await tx.commit()
     return True
 

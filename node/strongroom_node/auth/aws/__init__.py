@@ -1,27 +1,27 @@
 """The AWS auth method: IAM principals and EC2 instances log in with proof that AWS signed or verifies."""
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
-from strongroom_node.auth.aws.engine import AWSEngine
+from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="aws",
     summary="Logs in principals of AWS IAM and EC2 instances.",
-    make=AWSEngine,
+    make=AWSAuthEngine,
     paths=(
         *config.PATHS,
         *aws_rotation.PATHS,
         *documents.PATHS,
         *roles.PATHS,
         *tags.PATHS,
-        *lists.list_paths(lists.INSTANCES),
+        *lists.declare_list_paths(lists.INSTANCES),
         *login.PATHS,
     ),
     is_auth=True,
     login_path="login",
     renew_login=login.renew,
     tasks=(aws_rotation.TASK,),
-    periodic=lists.tidy_due,
+    periodic=lists.run_periodic_tidy,
     help="Callers sign a question to AWS, which this method asks in their place; the answer says who they are.",
 )

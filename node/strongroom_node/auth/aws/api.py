@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from xml.etree import ElementTree as ET
 
-from strongroom_node.auth.aws.arn import Principal, parse_arn
+from strongroom_node.auth.aws.arn import IAMPrincipal, parse_arn
 from strongroom_node.auth.aws.caller import STS
-from strongroom_node.auth.aws.engine import AWSEngine
+from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.aws import AWS, AWSErrorResponse, load_node_credentials, parse_temporary_credentials
 from strongroom_node.sdk.aws_partitions import build_service_host, get_partition
 from strongroom_node.sdk.aws_signature import AWSKeys
@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 
 @dataclass(frozen=True, slots=True)
-class Instance:
+class EC2Instance:
     """An EC2 instance as AWS describes it. Missing attributes are empty strings."""
 
     id: str
@@ -26,21 +26,21 @@ class Instance:
     tags: Mapping[str, str]
 
 
-class AWSAccount(AWS):
-    """A client for the principals and instances of one AWS account. Create it with `connect`."""
+class AWSAccountClient(AWS):
+    """A client for the principals and instances of one AWS account. Create it with `connect_to_account`."""
 
-    def __init__(self, engine: AWSEngine, keys: AWSKeys) -> None:
+    def __init__(self, engine: AWSAuthEngine, keys: AWSKeys) -> None:
         """Use the credentials for one account."""
-        self._client = engine.client()
+        self._client = engine.get_client_config()
         super().__init__(keys, engine.system.now, max_retries=self._client.max_retries)
 
-    async def _call_iam(self, principal: Principal, action: str, parameter: str) -> ET.Element:
+    async def _call_iam(self, principal: IAMPrincipal, action: str, parameter: str) -> ET.Element:
         """Call an IAM action, passing the principal's name as `parameter`."""
         partition = get_partition(principal.partition)
         url = self._client.iam_endpoint or f"https://{partition.iam_host}"
         return await self.call("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
-    async def full_arn(self, principal: Principal) -> tuple[str, str]:
+    async def fetch_full_arn(self, principal: IAMPrincipal) -> tuple[str, str]:
         """Return a principal's ARN including its path, and its unique ID, which a recreated principal does not share.
 
         Raises AWSErrorResponse if the principal does not exist in that account.
@@ -48,19 +48,19 @@ class AWSAccount(AWS):
         kind = {"user": "User", "role": "Role", "instance-profile": "InstanceProfile"}[principal.kind]
         root = await self._call_iam(principal, f"Get{kind}", f"{kind}Name")
         arn, unique_id = (root.findtext(f".//{{*}}{kind}/{{*}}{name}", "") for name in ("Arn", f"{kind}Id"))
-        if not unique_id or parse_arn(arn).canonical != principal.canonical:
+        if not unique_id or parse_arn(arn).canonical_arn != principal.canonical_arn:
             raise AWSErrorResponse(
                 f"Get{kind}", "the account of the keys is another one: configure config/sts for this one"
             )
         return arn, unique_id
 
-    async def role_of_profile(self, profile: Principal) -> str:
+    async def fetch_profile_role(self, profile: IAMPrincipal) -> str:
         """Return the ARN of an instance profile's role, or "" if it has none in the profile's account."""
         root = await self._call_iam(profile, "GetInstanceProfile", "InstanceProfileName")
         arn = root.findtext(".//{*}Roles/{*}member/{*}Arn", "")
         return arn if arn.split(":")[4:5] == [profile.account] else ""
 
-    async def instance(self, instance_id: str, region: str, account: str) -> Instance:
+    async def fetch_instance(self, instance_id: str, region: str, account: str) -> EC2Instance:
         """Return a running instance of the account. Raise PermissionDenied if there is none.
 
         The owner is checked so that a caller from another account, who can name any instance, cannot impersonate one of
@@ -80,7 +80,7 @@ class AWSAccount(AWS):
             raise PermissionDenied("failed to verify instance ID: it is not running in the account")
         return found
 
-    async def take_on(self, role: str, external_id: str) -> AWSKeys:
+    async def assume_role(self, role: str, external_id: str) -> AWSKeys:
         """Assume a role and return its temporary credentials, which are valid for an hour."""
         more = {"ExternalId": external_id} if external_id else {}
         root = await self.call(
@@ -95,20 +95,20 @@ class AWSAccount(AWS):
         return parse_temporary_credentials(root)
 
 
-async def connect(engine: AWSEngine, account: str) -> AWSAccount:
+async def connect_to_account(engine: AWSAuthEngine, account: str) -> AWSAccountClient:
     """Return a client for an account, with the mount's credentials or those of the role in `config/sts`."""
-    client = engine.client()
+    client = engine.get_client_config()
     keys = (
         AWSKeys(client.access_key, client.secret_key)
         if client.access_key
         else await load_node_credentials(engine.system)
     )
-    aws, other = AWSAccount(engine, keys), engine.account(account)
-    return aws if other is None else AWSAccount(engine, await aws.take_on(other.sts_role, other.external_id))
+    aws, other = AWSAccountClient(engine, keys), engine.get_sts_role(account)
+    return aws if other is None else AWSAccountClient(engine, await aws.assume_role(other.sts_role, other.external_id))
 
 
-def _parse_instance(item: ET.Element) -> Instance:
-    return Instance(
+def _parse_instance(item: ET.Element) -> EC2Instance:
+    return EC2Instance(
         id=item.findtext("{*}instanceId", ""),
         state=item.findtext("{*}instanceState/{*}name", ""),
         image=item.findtext("{*}imageId", ""),

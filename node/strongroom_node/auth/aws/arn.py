@@ -15,7 +15,7 @@ _BOUND: Final = re.compile(r"arn:aws[a-z-]*:(iam|sts)::\d{12}:[!-~]*")
 
 
 @dataclass(frozen=True, slots=True)
-class Principal:
+class IAMPrincipal:
     """An IAM user, role or instance profile. `session` is the session name of an assumed role."""
 
     partition: str
@@ -25,12 +25,12 @@ class Principal:
     session: str = ""
 
     @property
-    def canonical(self) -> str:
+    def canonical_arn(self) -> str:
         """Return the canonical ARN, which has no path and is the same for every ARN form of the principal."""
         return f"arn:{self.partition}:iam::{self.account}:{self.kind}/{self.name}"
 
 
-def parse_arn(arn: str) -> Principal:
+def parse_arn(arn: str) -> IAMPrincipal:
     """Parse the ARN of a user, role or instance profile. Raise ValueError for any other, such as an account root."""
     found = _ARN.fullmatch(arn)
     if found is None:
@@ -39,10 +39,10 @@ def parse_arn(arn: str) -> Principal:
     if found["kind"] == "assumed-role":
         if len(parts) != 2 or not all(parts):
             raise ValueError("not the ARN of a session")
-        return Principal(found["partition"], found["account"], "role", parts[0], parts[1])
+        return IAMPrincipal(found["partition"], found["account"], "role", parts[0], parts[1])
     if not parts[-1]:
         raise ValueError("an ARN without a name")
-    return Principal(found["partition"], found["account"], found["kind"], parts[-1])
+    return IAMPrincipal(found["partition"], found["account"], found["kind"], parts[-1])
 
 
 def is_wildcard(bound: str) -> bool:
@@ -55,13 +55,13 @@ def is_bound(arn: str, bounds: tuple[str, ...]) -> bool:
     return any(arn.startswith(bound[:-1]) if is_wildcard(bound) else arn == bound for bound in bounds)
 
 
-def is_bound_anyway(principal: Principal, wildcards: tuple[str, ...]) -> bool:
+def is_bound_for_any_path(principal: IAMPrincipal, wildcards: tuple[str, ...]) -> bool:
     """Return whether one of the wildcard ARNs matches the principal regardless of its path."""
-    before_path = principal.canonical.partition("/")[0] + "/"
+    before_path = principal.canonical_arn.partition("/")[0] + "/"
     return any(before_path.startswith(bound[:-1]) for bound in wildcards)
 
 
-def check_bound(bound: str) -> None:
+def validate_bound_arn(bound: str) -> None:
     """Raise ValueError for a bound ARN that can never match, or that matches principals of any account."""
     if not is_wildcard(bound):
         if parse_arn(bound).session:

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from strongroom_node.auth.aws.engine import Client
+from strongroom_node.auth.aws.engine import ClientConfig
 from strongroom_node.sdk.aws import endpoint_url
 from strongroom_node.sdk.aws_partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.aws_signature import ALGORITHM, FORM
@@ -54,7 +54,7 @@ _AUTHORIZATION: Final = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class SignedRequest:
+class SignedSTSRequest:
     """A validated request for STS, and its target URL."""
 
     url: str
@@ -62,7 +62,7 @@ class SignedRequest:
     body: bytes
 
 
-def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
+def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> SignedSTSRequest:
     """Validate the caller's signed request for forwarding. Raise BadRequest for any missing or unexpected part."""
     if fields["iam_http_request_method"] != "POST":
         raise BadRequest("invalid iam_http_request_method; currently only 'POST' is supported")
@@ -87,7 +87,7 @@ def read_request(fields: dict[str, Any], client: Client) -> SignedRequest:
             sent[name] = host if name == "host" else headers.get(name, "")
     if not sent["content-type"].startswith(FORM.partition(";")[0]):
         raise BadRequest("the request's Content-Type must be that of a form")
-    return SignedRequest(target, sent, body)
+    return SignedSTSRequest(target, sent, body)
 
 
 def _decode_field(fields: dict[str, Any], name: str) -> bytes:
@@ -133,7 +133,7 @@ def _check_server_id(headers: dict[str, str], signed: list[str], wanted: str) ->
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")
 
 
-def _select_sts_endpoint(client: Client, region: str) -> str:
+def _select_sts_endpoint(client: ClientConfig, region: str) -> str:
     """Return the STS endpoint. The caller can choose only the region, and only if the operator allows that."""
     if client.sts_endpoint:
         return endpoint_url(client.sts_endpoint)

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
-from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, Account, Client, Identity
+from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, ClientConfig, IdentityConfig, STSRoleConfig
 from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, ENTERPRISE_RESPONSE, check_endpoint
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
@@ -31,23 +31,23 @@ _METADATA: Final = {
 }
 
 
-def _describe_client(client: Client) -> dict[str, Any]:
+def _describe_client(client: ClientConfig) -> dict[str, Any]:
     """Return the client configuration without the secret key."""
     settings = {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
     return settings | ENTERPRISE_DEFAULTS
 
 
-def _update_client(before: Client | None, request: Request) -> Client:
+def _update_client(before: ClientConfig | None, request: Request) -> ClientConfig:
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
-    return apply_request_fields(before or Client(), request)
+    return apply_request_fields(before or ClientConfig(), request)
 
 
-def _update_identity(before: Identity | None, request: Request) -> Identity:
+def _update_identity(before: IdentityConfig | None, request: Request) -> IdentityConfig:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
-    unset = {name: getattr(Identity(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
-    identity = apply_request_fields(before or Identity(), request, **unset)
+    unset = {name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
+    identity = apply_request_fields(before or IdentityConfig(), request, **unset)
     for name, choices in _ALIASES.items():
         if getattr(identity, name) not in choices:
             raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")
@@ -57,14 +57,14 @@ def _update_identity(before: Identity | None, request: Request) -> Identity:
     return identity
 
 
-def _build_account(_before: Account | None, request: Request) -> Account:
+def _build_account(_before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", "")
     try:
         parse_arn(role)
     except ValueError as error:
         raise BadRequest(f"sts_role is {error}" if role else "sts_role cannot be empty") from error
-    return Account(sts_role=role, external_id=request.get("external_id", ""))
+    return STSRoleConfig(sts_role=role, external_id=request.get("external_id", ""))
 
 
 _CLIENT_FIELDS: Final[dict[str, Field]] = {

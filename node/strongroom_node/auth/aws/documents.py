@@ -12,8 +12,8 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
-from strongroom_node.auth.aws.engine import AWSEngine
-from strongroom_node.auth.aws.pkcs7 import is_signed, verified_content
+from strongroom_node.auth.aws.engine import AWSAuthEngine
+from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -52,7 +52,7 @@ vSeDCOUMYQR7R9LINYwouHIziqQYMAkGByqGSM44BAMDLwAwLAIUWXBlk40xTwSw
 """AWS's DSA certificate for its older commercial regions, valid until 2038. Others must be configured."""
 
 
-class Certificate(msgspec.Struct, frozen=True, kw_only=True):
+class AWSCertificate(msgspec.Struct, frozen=True, kw_only=True):
     """An AWS certificate, and which of the two document formats it verifies."""
 
     pem: str
@@ -60,16 +60,16 @@ class Certificate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _check_certificate_count(
-    tx: Transaction, _name: str, before: Certificate | None, _after: Certificate | None
+    tx: Transaction, _name: str, before: AWSCertificate | None, _after: AWSCertificate | None
 ) -> None:
     if before is None and len(CERTIFICATES.names(tx)) >= CERTIFICATES_MAX:
         raise BadRequest(f"more than {CERTIFICATES_MAX} certificates")
 
 
-CERTIFICATES: Final = Records("certificate/", Certificate, field="cert_name", on_change=_check_certificate_count)
+CERTIFICATES: Final = Records("certificate/", AWSCertificate, field="cert_name", on_change=_check_certificate_count)
 
 
-class Document(msgspec.Struct, frozen=True, rename="camel"):
+class IdentityDocument(msgspec.Struct, frozen=True, rename="camel"):
     """The contents of an instance identity document."""
 
     instance_id: str
@@ -86,7 +86,7 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
             raise ValueError("not an identity document")
 
 
-def read_document(engine: AWSEngine, fields: dict[str, Any]) -> Document:
+def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> IdentityDocument:
     """Return the login's identity document after verifying its signature. Raise BadRequest or PermissionDenied."""
     try:
         given = {
@@ -99,41 +99,41 @@ def read_document(engine: AWSEngine, fields: dict[str, Any]) -> Document:
     try:
         if given[PKCS7]:
             return msgspec.json.decode(
-                verified_content(given[PKCS7], _load_trusted_certificates(engine, PKCS7)), type=Document
+                verify_signed_data(given[PKCS7], _load_trusted_certificates(engine, PKCS7)), type=IdentityDocument
             )
         signature, content = given["signature"], given[PLAIN]
         if any(
-            is_signed(certificate, signature, content, hashes.SHA256())
+            is_signed_by(certificate, signature, content, hashes.SHA256())
             for certificate in _load_trusted_certificates(engine, PLAIN)
         ):
-            return msgspec.json.decode(content, type=Document)
+            return msgspec.json.decode(content, type=IdentityDocument)
     except (ValueError, msgspec.DecodeError, IndexError) as error:
         raise PermissionDenied("failed to verify the signature of the instance identity document") from error
     raise PermissionDenied("failed to verify the signature of the instance identity document")
 
 
-def _load_trusted_certificates(engine: AWSEngine, kind: str) -> list[x509.Certificate]:
+def _load_trusted_certificates(engine: AWSAuthEngine, kind: str) -> list[x509.Certificate]:
     pems = [certificate.pem for certificate in CERTIFICATES.all(engine.view).values() if certificate.type == kind]
-    return [load(pem) for pem in [*pems, *([COMMERCIAL] if kind == PKCS7 else [])]]
+    return [load_certificate(pem) for pem in [*pems, *([COMMERCIAL] if kind == PKCS7 else [])]]
 
 
 @lru_cache(maxsize=256)
-def load(pem: str) -> x509.Certificate:
+def load_certificate(pem: str) -> x509.Certificate:
     """Parse a PEM certificate. Raise one of the UNREADABLE errors if it is invalid."""
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _build_certificate(_before: Certificate | None, request: Request) -> Certificate:
+def _build_certificate(_before: AWSCertificate | None, request: Request) -> AWSCertificate:
     """Build a trusted certificate record from the request. Raise BadRequest if it is invalid."""
     kind = request.get("type", PKCS7)
     if kind not in {PKCS7, PLAIN}:
         raise BadRequest(f"type must be {PKCS7} or {PLAIN}")
     try:
         pem = decode_base64(request.get("aws_public_cert", "")).decode()
-        load_subject_key(load(pem))
+        load_subject_key(load_certificate(pem))
     except UNREADABLE as error:
         raise BadRequest("aws_public_cert must be a certificate in PEM, in base64") from error
-    return Certificate(pem=pem, type=kind)
+    return AWSCertificate(pem=pem, type=kind)
 
 
 _LISTED, _ONE = CERTIFICATES.paths(

@@ -5,12 +5,12 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.aws.api import connect
-from strongroom_node.auth.aws.documents import Document, read_document
-from strongroom_node.auth.aws.engine import EC2, ROLES, AWSEngine, Role
+from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.documents import IdentityDocument, verify_identity_document
+from strongroom_node.auth.aws.engine import EC2, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.auth.aws.lists import INSTANCES, Entry, entry_of, put_entry
-from strongroom_node.auth.aws.tags import Tag, check_tag
+from strongroom_node.auth.aws.lists import INSTANCES, ListEntry, load_entry, put_entry
+from strongroom_node.auth.aws.tags import RoleTag, verify_instance_tag
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
 from strongroom_node.sdk.request import Request
@@ -21,24 +21,24 @@ from strongroom_storage.crypto.entropy import random_uuid
 NONCE_CHARACTERS_MAX: Final = 128
 
 
-async def login(engine: AWSEngine, request: Request) -> Response:
+async def login(engine: AWSAuthEngine, request: Request) -> Response:
     """Verify the identity document, then the instance's current state in AWS, then the reauthentication rules."""
-    document = read_document(engine, request.fields)
+    document = verify_identity_document(engine, request.fields)
     name = request.get("role", "") or document.image_id
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f'entry for role "{name[:64]}" not found')
     if role.auth_type != EC2:
         raise BadRequest(f"auth method ec2 not allowed for role {name[:64]}")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    aws = await connect(engine, document.account_id)
-    instance = await aws.instance(document.instance_id, document.region, document.account_id)
+    aws = await connect_to_account(engine, document.account_id)
+    instance = await aws.fetch_instance(document.instance_id, document.region, document.account_id)
     await check_instance(aws, role, instance, document.account_id, document.region)
-    require_unchanged(role, engine.role(name))
-    tag = Tag(role=name)
+    require_unchanged(role, engine.get_role(name))
+    tag = RoleTag(role=name)
     if role.role_tag:
-        tag = check_tag(engine, name, role, instance.tags.get(role.role_tag, ""), instance.id)
+        tag = verify_instance_tag(engine, name, role, instance.tags.get(role.role_tag, ""), instance.id)
     nonce = request.fields.get("nonce")
     if nonce is not None and len(nonce) > NONCE_CHARACTERS_MAX:
         raise BadRequest(f"client nonce exceeding the limit of {NONCE_CHARACTERS_MAX} characters")
@@ -46,8 +46,8 @@ async def login(engine: AWSEngine, request: Request) -> Response:
     now = engine.system.now()
     ends = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
-        before = entry_of(tx, INSTANCES, instance.id)
-        entry = admit(before, document, made, role, tag)
+        before = load_entry(tx, INSTANCES, instance.id)
+        entry = admit_instance(before, document, made, role, tag)
         entry = msgspec.structs.replace(
             entry, role=entry.role or name, created=entry.created or now, updated=now, expires=ends
         )
@@ -57,12 +57,14 @@ async def login(engine: AWSEngine, request: Request) -> Response:
     return Response(login=_build_login(engine, role, document, name, tag, more))
 
 
-def _compute_entry_ttl(engine: AWSEngine, role: Role, max_ttl: float) -> float:
+def _compute_entry_ttl(engine: AWSAuthEngine, role: Role, max_ttl: float) -> float:
     """Return how long a login or renewal keeps an instance on the access list: the longest possible token TTL."""
     return max(role.token.max_ttl, max_ttl, engine.system.max_lease_ttl())
 
 
-def admit(before: Entry | None, document: Document, nonce: str, role: Role, tag: Tag) -> Entry:
+def admit_instance(
+    before: ListEntry | None, document: IdentityDocument, nonce: str, role: Role, tag: RoleTag
+) -> ListEntry:
     """Return the access list entry for an instance, or raise PermissionDenied if it may not log in.
 
     An empty nonce disables reauthentication for the instance. A new nonce is accepted only after the instance was
@@ -71,7 +73,9 @@ def admit(before: Entry | None, document: Document, nonce: str, role: Role, tag:
     """
     once = role.disallow_reauthentication or tag.once or not nonce
     if before is None:
-        return Entry(created=0, expires=0, nonce="" if once else nonce, pending_time=document.pending_time, once=once)
+        return ListEntry(
+            created=0, expires=0, nonce="" if once else nonce, pending_time=document.pending_time, once=once
+        )
     if before.once or not nonce:
         raise PermissionDenied("reauthentication is disabled")
     if document.pending_time < before.pending_time:
@@ -84,7 +88,12 @@ def admit(before: Entry | None, document: Document, nonce: str, role: Role, tag:
 
 
 def _build_login(
-    engine: AWSEngine, role: Role, document: Document, name: str, tag: Tag, more_metadata: dict[str, str]
+    engine: AWSAuthEngine,
+    role: Role,
+    document: IdentityDocument,
+    name: str,
+    tag: RoleTag,
+    more_metadata: dict[str, str],
 ) -> Login:
     known = {
         "role_id": role.role_id,
@@ -95,7 +104,7 @@ def _build_login(
         "instance_id": document.instance_id,
         "region": document.region,
     }
-    identity = engine.identity()
+    identity = engine.get_identity_config()
     metadata = {what: known[what] for what in identity.ec2_metadata}
     token = _cap_max_ttl(role.token, tag.max_ttl)
     return Login(
@@ -121,7 +130,7 @@ def _cap_max_ttl(token: TokenParams, max_ttl: float) -> TokenParams:
     return msgspec.structs.replace(token, max_ttl=shorter)
 
 
-async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str, Any]) -> Response:
+async def renew(engine: AWSAuthEngine, request: Request, role: Role, known: dict[str, Any]) -> Response:
     """Renew a token and extend the instance's access list entry.
 
     Raises PermissionDenied unless the instance is still running and on the access list.
@@ -129,8 +138,8 @@ async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str
     if request.auth is None:
         raise PermissionDenied
     _require_access_entry(engine.view, known["instance_id"])
-    aws = await connect(engine, known["account_id"])
-    await aws.instance(known["instance_id"], known["region"], known["account_id"])
+    aws = await connect_to_account(engine, known["account_id"])
+    await aws.fetch_instance(known["instance_id"], known["region"], known["account_id"])
     now = engine.system.now()
     ends = now + _compute_entry_ttl(engine, role, known["max_ttl"])
     with engine.view.transaction() as tx:
@@ -140,9 +149,9 @@ async def renew(engine: AWSEngine, request: Request, role: Role, known: dict[str
     return Response(login=Renewal(token=_cap_max_ttl(role.token, known["max_ttl"])))
 
 
-def _require_access_entry(source: Any, instance_id: str) -> Entry:
+def _require_access_entry(source: Any, instance_id: str) -> ListEntry:
     """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
-    entry = entry_of(source, INSTANCES, instance_id)
+    entry = load_entry(source, INSTANCES, instance_id)
     if entry is None:
         raise PermissionDenied("failed to renew entry: the instance was taken off the access list")
     return entry

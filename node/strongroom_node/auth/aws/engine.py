@@ -18,7 +18,7 @@ EC2: Final = "ec2"
 INSTANCE: Final = "ec2_instance"
 
 
-class Client(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ClientConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Credentials and endpoints for calls to AWS. An empty endpoint selects the AWS default."""
 
     access_key: str = ""
@@ -37,7 +37,7 @@ class Client(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Client {self.access_key}>"
 
 
-class Identity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class IdentityConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Which attribute of a caller becomes the entity alias, and which become metadata."""
 
     iam_alias: str = "role_id"
@@ -46,7 +46,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ec2_metadata: tuple[str, ...] = ("account_id", "auth_type")
 
 
-class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class STSRoleConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The role to assume for API calls about another AWS account."""
 
     sts_role: str
@@ -88,37 +88,37 @@ def _validate_account_number(text: str) -> str:
     return text
 
 
-CLIENT: Final = Records("config/client", Client)
-IDENTITY: Final = Records("config/identity", Identity, built_in={"": Identity()})
-ACCOUNTS: Final = Records("config/sts/", Account, field="account_id", key=_validate_account_number)
+CLIENT: Final = Records("config/client", ClientConfig)
+IDENTITY: Final = Records("config/identity", IdentityConfig, built_in={"": IdentityConfig()})
+ACCOUNTS: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=_validate_account_number)
 ROLES: Final = Records("role/", Role, field="role")
 
 
-class AWSEngine(RootKeyEngine):
+class AWSAuthEngine(RootKeyEngine):
     """An aws mount."""
 
     root_records = CLIENT
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
         """Call IAM or STS for a rotation, in the partition of `sts_region`."""
-        client = self.client()
+        client = self.get_client_config()
         default_url, region = resolve_endpoint(service, client.sts_region or "us-east-1")
         endpoint = client.iam_endpoint if service == "iam" else client.sts_endpoint
         aws = AWS(keys, self.system.now, max_retries=client.max_retries)
         return await aws.call(service, endpoint or default_url, region, action, **parameters)
 
-    def client(self) -> Client:
+    def get_client_config(self) -> ClientConfig:
         """Return the client configuration, or the defaults if none is stored."""
-        return CLIENT.get(self.view) or Client()
+        return CLIENT.get(self.view) or ClientConfig()
 
-    def identity(self) -> Identity:
+    def get_identity_config(self) -> IdentityConfig:
         """Return the identity configuration, or the defaults if none is stored."""
-        return IDENTITY.get(self.view) or Identity()
+        return IDENTITY.get(self.view) or IdentityConfig()
 
-    def account(self, number: str) -> Account | None:
+    def get_sts_role(self, number: str) -> STSRoleConfig | None:
         """Return the STS role configured for an account, or None if the mount's own credentials apply."""
         return ACCOUNTS.get(self.view, number)
 
-    def role(self, name: str) -> Role | None:
+    def get_role(self, name: str) -> Role | None:
         """Return a role by its case-insensitive name, or None."""
         return ROLES.get(self.view, name.lower())

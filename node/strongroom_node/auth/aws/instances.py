@@ -1,12 +1,12 @@
 """Check an EC2 instance against the constraints of a role."""
 
-from strongroom_node.auth.aws.api import AWSAccount, Instance
+from strongroom_node.auth.aws.api import AWSAccountClient, EC2Instance
 from strongroom_node.auth.aws.arn import is_bound, parse_arn
 from strongroom_node.auth.aws.engine import Role
 from strongroom_node.sdk.errors import PermissionDenied
 
 
-async def check_instance(aws: AWSAccount, role: Role, instance: Instance, account: str, region: str) -> None:
+async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instance, account: str, region: str) -> None:
     """Raise PermissionDenied unless the instance meets every constraint of the role. An empty value meets none."""
     plain = {
         "bound_account_id": account,
@@ -22,7 +22,9 @@ async def check_instance(aws: AWSAccount, role: Role, instance: Instance, accoun
     profiles, roles = role.bounds.get("bound_iam_instance_profile_arn"), role.bounds.get("bound_iam_role_arn")
     if profiles and not is_bound(instance.profile, profiles):
         raise _build_constraint_error("bound_iam_instance_profile_arn")
-    if roles and (not instance.profile or not is_bound(await aws.role_of_profile(parse_arn(instance.profile)), roles)):
+    if roles and (
+        not instance.profile or not is_bound(await aws.fetch_profile_role(parse_arn(instance.profile)), roles)
+    ):
         raise _build_constraint_error("bound_iam_role_arn")
 
 

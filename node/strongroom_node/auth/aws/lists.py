@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.aws.engine import AWSEngine
+from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
@@ -17,18 +17,18 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.transaction import Transaction
 
-Update = Callable[[AWSEngine, str], Awaitable[None]]
+Update = Callable[[AWSAuthEngine, str], Awaitable[None]]
 
-BUFFER_SECONDS: Final = 72 * 3600.0
+SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
 """How long an entry is kept after it expires, as in Vault."""
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 
 INSTANCES: Final = "identity-accesslist"
 TAGS: Final = "roletag-denylist"
 _OLD_NAMES: Final = {INSTANCES: "identity-whitelist", TAGS: "roletag-blacklist"}
 
 
-class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An instance that has logged in, or a denied role tag, which has only times. Times are Unix seconds.
 
     `once` means that the instance may not log in again, in which case it has no nonce.
@@ -47,23 +47,23 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Entry {self.role}>"
 
 
-class Tidy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class TidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Settings for the deletion of expired entries."""
 
-    safety_buffer: float = BUFFER_SECONDS
+    safety_buffer: float = SAFETY_BUFFER_SECONDS
     disable_periodic_tidy: bool = False
 
 
-TIDY: Final = {kind: Records(f"config/tidy/{kind}", Tidy) for kind in (INSTANCES, TAGS)}
+TIDY: Final = {kind: Records(f"config/tidy/{kind}", TidyConfig) for kind in (INSTANCES, TAGS)}
 
 
-def entry_of(source: Any, kind: str, name: str) -> Entry | None:
+def load_entry(source: Any, kind: str, name: str) -> ListEntry | None:
     """Return an entry as a view or transaction sees it, or None."""
-    found: Entry | None = source.get_checked(_build_entry_key(kind, name), _decode)
+    found: ListEntry | None = source.get_checked(_build_entry_key(kind, name), _decode)
     return found
 
 
-def put_entry(tx: Transaction, kind: str, name: str, entry: Entry) -> None:
+def put_entry(tx: Transaction, kind: str, name: str, entry: ListEntry) -> None:
     """Write an entry and its expiry index key."""
     remove_entry(tx, kind, name)
     tx.put(_build_entry_key(kind, name), _encode(entry))
@@ -72,13 +72,13 @@ def put_entry(tx: Transaction, kind: str, name: str, entry: Entry) -> None:
 
 def remove_entry(tx: Transaction, kind: str, name: str) -> None:
     """Delete an entry and its expiry index key, if it exists."""
-    before = entry_of(tx, kind, name)
+    before = load_entry(tx, kind, name)
     if before is not None:
         tx.delete(_build_entry_key(kind, name))
         tx.delete(_build_expiry_key(kind, before.expires, name))
 
 
-async def tidy_due(engine: AWSEngine) -> None:
+async def run_periodic_tidy(engine: AWSAuthEngine) -> None:
     """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled."""
     for kind in (INSTANCES, TAGS):
         settings = _get_tidy_settings(engine, kind)
@@ -86,24 +86,24 @@ async def tidy_due(engine: AWSEngine) -> None:
             await _remove_expired(engine, kind, settings.safety_buffer)
 
 
-async def _remove_expired(engine: AWSEngine, kind: str, buffer_seconds: float) -> None:
+async def _remove_expired(engine: AWSAuthEngine, kind: str, buffer_seconds: float) -> None:
     last = f"{micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
     while True:
-        ended = [due for due in engine.view.walk(f"due/{kind}/", limit=PAGE) if due[:16] <= last]
+        ended = [due for due in engine.view.walk(f"due/{kind}/", limit=PAGE_SIZE) if due[:16] <= last]
         if not ended:
             return
         with engine.view.transaction() as tx:
             for due in ended:
                 tx.delete(f"due/{kind}/{due}")
                 name = decode_base64url(due[17:]).decode()
-                entry = entry_of(tx, kind, name)  # a write in flight may have extended it
+                entry = load_entry(tx, kind, name)  # a write in flight may have extended it
                 if entry is not None and _build_expiry_key(kind, entry.expires, name).endswith(due):
                     remove_entry(tx, kind, name)
         await tx.commit()
 
 
-def _get_tidy_settings(engine: AWSEngine, kind: str) -> Tidy:
-    return TIDY[kind].get(engine.view) or Tidy()
+def _get_tidy_settings(engine: AWSAuthEngine, kind: str) -> TidyConfig:
+    return TIDY[kind].get(engine.view) or TidyConfig()
 
 
 def _build_entry_key(kind: str, name: str) -> str:
@@ -115,15 +115,15 @@ def _build_expiry_key(kind: str, at: float, name: str) -> str:
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(Entry).decode
+_decode = msgspec.msgpack.Decoder(ListEntry).decode
 
 
-async def _list_entries(kind: str, engine: AWSEngine, _request: Request) -> Response | None:
+async def _list_entries(kind: str, engine: AWSAuthEngine, _request: Request) -> Response | None:
     return listing(sorted(decode_base64url(name).decode() for name in engine.view.list_page(f"{kind}/")))
 
 
-async def _read_entry(kind: str, engine: AWSEngine, request: Request) -> Response | None:
-    entry = entry_of(engine.view, kind, _parse_entry_name(kind, request))
+async def _read_entry(kind: str, engine: AWSAuthEngine, request: Request) -> Response | None:
+    entry = load_entry(engine.view, kind, _parse_entry_name(kind, request))
     if entry is None:
         return None
     data = {
@@ -141,12 +141,12 @@ async def _read_entry(kind: str, engine: AWSEngine, request: Request) -> Respons
     return Response(data=data)
 
 
-async def _write_entry(kind: str, update: Update, engine: AWSEngine, request: Request) -> Response | None:
+async def _write_entry(kind: str, update: Update, engine: AWSAuthEngine, request: Request) -> Response | None:
     await update(engine, _parse_entry_name(kind, request))
     return None
 
 
-async def _delete_entry(kind: str, engine: AWSEngine, request: Request) -> Response | None:
+async def _delete_entry(kind: str, engine: AWSAuthEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         remove_entry(tx, kind, _parse_entry_name(kind, request))
     await tx.commit()
@@ -164,18 +164,18 @@ def _parse_entry_name(kind: str, request: Request) -> str:
     return name
 
 
-def _describe_tidy(settings: Tidy) -> dict[str, Any]:
+def _describe_tidy(settings: TidyConfig) -> dict[str, Any]:
     return {"safety_buffer": int(settings.safety_buffer), "disable_periodic_tidy": settings.disable_periodic_tidy}
 
 
-async def _tidy_now(kind: str, engine: AWSEngine, request: Request) -> Response | None:
-    await _remove_expired(engine, kind, request.get("safety_buffer", BUFFER_SECONDS))
+async def _tidy_now(kind: str, engine: AWSAuthEngine, request: Request) -> Response | None:
+    await _remove_expired(engine, kind, request.get("safety_buffer", SAFETY_BUFFER_SECONDS))
     return None
 
 
-def list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
+def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
-    buffer = Duration("How long entries are kept after their end.", default=BUFFER_SECONDS)
+    buffer = Duration("How long entries are kept after their end.", default=SAFETY_BUFFER_SECONDS)
     what, paths = "instances that logged in" if kind == INSTANCES else "role tags that are denied", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
@@ -195,7 +195,7 @@ def list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
                     "disable_periodic_tidy": Bool("Remove ended entries by hand only."),
                 },
                 describe=_describe_tidy,
-                decide=lambda before, request: apply_request_fields(before or Tidy(), request),
+                decide=lambda before, request: apply_request_fields(before or TidyConfig(), request),
                 delete=TIDY[kind].delete,
                 help="Configure when ended entries are removed.",
             ),

@@ -3,10 +3,10 @@
 from typing import Final
 
 from strongroom_node.auth.aws import ec2
-from strongroom_node.auth.aws.api import connect
-from strongroom_node.auth.aws.arn import Principal, is_bound, is_bound_anyway, is_wildcard, parse_arn
-from strongroom_node.auth.aws.caller import SignedRequest, read_request
-from strongroom_node.auth.aws.engine import IAM, ROLES, AWSEngine, Role
+from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.arn import IAMPrincipal, is_bound, is_bound_for_any_path, is_wildcard, parse_arn
+from strongroom_node.auth.aws.caller import SignedSTSRequest, parse_signed_request
+from strongroom_node.auth.aws.engine import IAM, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
 from strongroom_node.sdk.aws import AWSErrorResponse, send
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
@@ -20,7 +20,7 @@ _IAM_FIELDS: Final = ("iam_http_request_method", "iam_request_url", "iam_request
 _EC2_FIELDS: Final = ("pkcs7", "identity", "signature")
 
 
-async def login(engine: AWSEngine, request: Request) -> Response | None:
+async def login(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Detect whether the request is an IAM or an EC2 login, and verify it."""
     is_ec2, is_iam = (any(request.has(name) for name in names) for names in (_EC2_FIELDS, _IAM_FIELDS))
     if is_ec2 and is_iam:
@@ -32,16 +32,16 @@ async def login(engine: AWSEngine, request: Request) -> Response | None:
     return await _login_iam(engine, request)
 
 
-async def _login_iam(engine: AWSEngine, request: Request) -> Response:
+async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
     """Identify the signer of the request through STS, then check that the role is bound to that principal."""
-    client = engine.client()
-    arn, user_id = await _identify_caller(read_request(request.fields, client), client.max_retries)
+    client = engine.get_client_config()
+    arn, user_id = await _identify_caller(parse_signed_request(request.fields, client), client.max_retries)
     try:
         principal = parse_arn(arn)
     except ValueError as error:
         raise PermissionDenied(f"error parsing arn: {error}") from error
     name = request.get("role", "") or principal.name
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f"entry for role {name[:64]} not found")
     if role.auth_type != IAM:
@@ -49,19 +49,19 @@ async def _login_iam(engine: AWSEngine, request: Request) -> Response:
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
     inferred = await _check_principal(engine, role, principal, arn, user_id)
-    require_unchanged(role, engine.role(name))
+    require_unchanged(role, engine.get_role(name))
     known = {
         "role_id": role.role_id,
         "account_id": principal.account,
         "auth_type": IAM,
-        "canonical_arn": principal.canonical,
+        "canonical_arn": principal.canonical_arn,
         "client_arn": arn,
         "client_user_id": user_id,
         "inferred_aws_region": role.inferred_aws_region,
         "inferred_entity_id": inferred,
         "inferred_entity_type": role.inferred_entity_type,
     }
-    identity = engine.identity()
+    identity = engine.get_identity_config()
     alias = {"unique_id": "client_user_id", "full_arn": "client_arn"}.get(identity.iam_alias, identity.iam_alias)
     metadata = {what: known[what] for what in identity.iam_metadata}
     return Response(
@@ -77,7 +77,7 @@ async def _login_iam(engine: AWSEngine, request: Request) -> Response:
     )
 
 
-async def _identify_caller(request: SignedRequest, max_retries: int) -> tuple[str, str]:
+async def _identify_caller(request: SignedSTSRequest, max_retries: int) -> tuple[str, str]:
     """Return the ARN and unique ID of the principal that signed the request. Raises PermissionDenied."""
     try:
         root = await send(request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries)
@@ -92,7 +92,7 @@ async def _identify_caller(request: SignedRequest, max_retries: int) -> tuple[st
     return results[0].findtext("{*}Arn", ""), user_id
 
 
-async def _check_principal(engine: AWSEngine, role: Role, principal: Principal, arn: str, user_id: str) -> str:
+async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> str:
     """Raise PermissionDenied unless the principal meets the role's constraints.
 
     Returns the ID of the inferred EC2 instance, or "" if the role does not infer one.
@@ -101,44 +101,44 @@ async def _check_principal(engine: AWSEngine, role: Role, principal: Principal, 
         raise PermissionDenied("IAM principal does not belong to the role")
     if not role.inferred_entity_type:
         return ""
-    aws, region = await connect(engine, principal.account), role.inferred_aws_region
-    instance = await aws.instance(principal.session, region, principal.account)
+    aws, region = await connect_to_account(engine, principal.account), role.inferred_aws_region
+    instance = await aws.fetch_instance(principal.session, region, principal.account)
     await check_instance(aws, role, instance, principal.account, region)
     return instance.id
 
 
-async def _is_bound(engine: AWSEngine, role: Role, principal: Principal, arn: str, user_id: str) -> bool:
+async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role is bound to the principal. Query AWS for its path only if a wildcard needs it."""
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
-    if _is_named(role, principal, arn, user_id) or is_bound_anyway(principal, wildcards):
+    if _is_named(role, principal, arn, user_id) or is_bound_for_any_path(principal, wildcards):
         return True
     return bool(wildcards) and is_bound(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
 
 
-def _is_named(role: Role, principal: Principal, arn: str, user_id: str) -> bool:
+def _is_named(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role names the principal: by unique ID if it resolves IDs, otherwise by ARN.
 
     The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
     """
     if role.resolves_ids:
         return user_id in role.principal_ids
-    return principal.canonical in role.principals or arn in role.principals
+    return principal.canonical_arn in role.principals or arn in role.principals
 
 
-async def _resolve_full_arn(engine: AWSEngine, principal: Principal, arn: str, user_id: str) -> str:
+async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn: str, user_id: str) -> str:
     """Return the principal's ARN including its path, which the ARN of an assumed role lacks."""
     if principal.kind == "user":
         return arn
-    full, unique_id = await (await connect(engine, principal.account)).full_arn(principal)
+    full, unique_id = await (await connect_to_account(engine, principal.account)).fetch_full_arn(principal)
     if unique_id != user_id:
         raise PermissionDenied("IAM principal does not exist any more")
     return full
 
 
-async def renew(engine: AWSEngine, request: Request) -> Response | None:
+async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Renew a token if the caller still satisfies the role. Raise BadRequest if the role no longer exists."""
     known = request.secret_data
-    role = engine.role(known.get("role", ""))
+    role = engine.get_role(known.get("role", ""))
     if role is None or request.auth is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
     if "instance_id" in known:

@@ -24,26 +24,26 @@ _SEQUENCE, _SET, _OCTETS, _CONTEXT_0 = 0x30, 0x31, 0x04, 0xA0
 
 
 @dataclass(frozen=True, slots=True)
-class _Node:
+class _ASN1Node:
     """An ASN.1 value: its tag, its contents and its original encoding."""
 
     tag: int
     value: bytes
-    children: tuple["_Node", ...]
+    children: tuple["_ASN1Node", ...]
     encoded: bytes
 
-    def child(self, number: int, tag: int = _SEQUENCE) -> "_Node":
+    def get_child(self, number: int, tag: int = _SEQUENCE) -> "_ASN1Node":
         """Return the child at this index. Raise ValueError if it is missing or has a different tag."""
         if number >= len(self.children) or self.children[number].tag != tag:
             raise ValueError("unexpected structure")
         return self.children[number]
 
-    def octets(self) -> bytes:
+    def read_octets(self) -> bytes:
         """Return the bytes of an octet string, which BER may split into chunks."""
-        return self.value + b"".join(child.octets() for child in self.children)
+        return self.value + b"".join(child.read_octets() for child in self.children)
 
 
-def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes:
+def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> bytes:
     """Return the content if one of the certificates verifies its signature. Ignore embedded certificates.
 
     Raises ValueError for malformed data and for any other signature.
@@ -51,26 +51,26 @@ def verified_content(data: bytes, certificates: list[x509.Certificate]) -> bytes
     outer = _parse_value(data, 0, 0)[0]
     if not outer.children or outer.children[0].value != _SIGNED_DATA:
         raise ValueError("not signed data")
-    signed = outer.child(1, _CONTEXT_0).child(0)
-    content = signed.child(2).child(1, _CONTEXT_0).octets()
+    signed = outer.get_child(1, _CONTEXT_0).get_child(0)
+    content = signed.get_child(2).get_child(1, _CONTEXT_0).read_octets()
     signers = signed.children[-1]
     if signers.tag != _SET or len(signers.children) != 1:
         raise ValueError("not one signer")
-    signer = signers.child(0)
-    algorithm = _HASHES.get(signer.child(2).children[0].value if signer.child(2).children else b"")
+    signer = signers.get_child(0)
+    algorithm = _HASHES.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
     if algorithm is None:
         raise ValueError("unknown hash")
     covered, signature = content, signer.children[-1]
     if signer.children[3].tag == _CONTEXT_0:
         covered = _verify_attributes(signer.children[3], content, algorithm)
     if signature.tag != _OCTETS or not any(
-        is_signed(certificate, signature.value, covered, algorithm) for certificate in certificates
+        is_signed_by(certificate, signature.value, covered, algorithm) for certificate in certificates
     ):
         raise ValueError("failed to verify the signature")
     return content
 
 
-def is_signed(certificate: x509.Certificate, signature: bytes, data: bytes, algorithm: hashes.HashAlgorithm) -> bool:
+def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes, algorithm: hashes.HashAlgorithm) -> bool:
     """Return whether the signature verifies with the certificate's public key."""
     key = certificate.public_key()
     try:
@@ -85,19 +85,21 @@ def is_signed(certificate: x509.Certificate, signature: bytes, data: bytes, algo
     return True
 
 
-def _verify_attributes(attributes: _Node, content: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def _verify_attributes(attributes: _ASN1Node, content: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Check the content digest in the authenticated attributes, and return them encoded as the SET that is signed."""
     digest = hashes.Hash(algorithm)
     digest.update(content)
     found = [
-        child.child(1, _SET).octets() for child in attributes.children if child.children[0].value == _MESSAGE_DIGEST
+        child.get_child(1, _SET).read_octets()
+        for child in attributes.children
+        if child.children[0].value == _MESSAGE_DIGEST
     ]
     if len(found) != 1 or not hmac.compare_digest(found[0], digest.finalize()):
         raise ValueError("the content is not what was signed")
     return bytes([_SET]) + attributes.encoded[1:]
 
 
-def _parse_value(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
+def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
     """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
         raise ValueError("too deep, or cut off")
@@ -111,12 +113,12 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_Node, int]:
         if end > len(data):
             raise ValueError("cut off")
         if not tag & 0x20:
-            return _Node(tag, data[at:end], (), data[start:end]), end
-    children: list[_Node] = []
+            return _ASN1Node(tag, data[at:end], (), data[start:end]), end
+    children: list[_ASN1Node] = []
     while at != end and (end is not None or data[at : at + 2] != b"\0\0"):
         child, at = _parse_value(data, at, depth + 1)
         children.append(child)
         if end is not None and at > end:
             raise ValueError("a value that ends after what holds it")
     after = at + 2 if end is None else at
-    return _Node(tag, b"", tuple(children), data[start:after]), after
+    return _ASN1Node(tag, b"", tuple(children), data[start:after]), after

@@ -5,9 +5,9 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.aws.api import connect
-from strongroom_node.auth.aws.arn import check_bound, is_wildcard, parse_arn
-from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSEngine, Role
+from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.arn import is_wildcard, parse_arn, validate_bound_arn
+from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSAuthEngine, Role
 from strongroom_node.sdk.aws import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
@@ -54,7 +54,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
     return data | role.token.describe()
 
 
-async def write(engine: AWSEngine, request: Request) -> Response | None:
+async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. Resolve the bound principals to their AWS unique IDs."""
     before = ROLES.find(engine, request)
     role = _update_role(before, request)
@@ -71,14 +71,14 @@ async def write(engine: AWSEngine, request: Request) -> Response | None:
     return None
 
 
-async def _resolve_unique_ids(engine: AWSEngine, role: Role) -> tuple[str, ...]:
+async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, ...]:
     """Return the unique IDs of the bound principals, so that one recreated under the same name does not match."""
     ids = []
     for arn in role.principals if role.resolves_ids else ():
         if not is_wildcard(arn):
             principal = parse_arn(arn)
             try:
-                ids.append((await (await connect(engine, principal.account)).full_arn(principal))[1])
+                ids.append((await (await connect_to_account(engine, principal.account)).fetch_full_arn(principal))[1])
             except AWSErrorResponse as error:
                 raise BadRequest(f"unable to resolve ARN {arn!r} to internal ID: {error.messages[0]}") from error
     return tuple(ids)
@@ -130,7 +130,7 @@ def _validate_role(role: Role) -> None:
             raise BadRequest(told)
     for arn in role.principals:
         try:
-            check_bound(arn)
+            validate_bound_arn(arn)
         except ValueError as error:
             raise BadRequest(f"bound_iam_principal_arn {arn[:64]!r}: {error}") from error
 

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.auth.aws.engine import AWSEngine, Role
-from strongroom_node.auth.aws.lists import TAGS, Entry, entry_of, list_paths, put_entry
+from strongroom_node.auth.aws.engine import AWSAuthEngine, Role
+from strongroom_node.auth.aws.lists import TAGS, ListEntry, declare_list_paths, load_entry, put_entry
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
@@ -21,7 +21,7 @@ TAG_CHARACTERS_MAX: Final = 255
 """The longest tag value that EC2 accepts."""
 
 
-class Tag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RoleTag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The contents of a role tag. `policies` is None for all policies of the role."""
 
     role: str
@@ -31,7 +31,7 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     once: bool = False
     migrates: bool = False
 
-    def write(self, key: bytes, nonce: str) -> str:
+    def serialize(self, key: bytes, nonce: str) -> str:
         """Serialize and sign the tag in Vault's format."""
         once, migrates = (str(flag).lower() for flag in (self.once, self.migrates))
         parts = [f"v1:{nonce}:r={self.role}:d={once}:m={migrates}"]
@@ -49,14 +49,14 @@ def _compute_mac(key: bytes, text: str) -> str:
     return encode_base64(hmac.digest(key, text.encode(), "sha256"))
 
 
-def read_tag(value: str, key: bytes) -> Tag:
+def parse_tag(value: str, key: bytes) -> RoleTag:
     """Parse a tag value. Raise ValueError unless it was signed with the role's key."""
     text, _, mac = value.rpartition(":")
     if not key or not hmac.compare_digest(mac.encode(), _compute_mac(key, text).encode()):
         raise ValueError("role tag signature verification failed")
     parts = dict(part.partition("=")[::2] for part in text.split(":")[2:])
     policies = parts.get("p")
-    return Tag(
+    return RoleTag(
         role=parts["r"],
         policies=None if policies is None else sanitize_policies(policies.split(",")),
         max_ttl=float(parts.get("t", 0)),
@@ -66,28 +66,28 @@ def read_tag(value: str, key: bytes) -> Tag:
     )
 
 
-def check_tag(engine: AWSEngine, name: str, role: Role, value: str, instance_id: str) -> Tag:
+def verify_instance_tag(engine: AWSAuthEngine, name: str, role: Role, value: str, instance_id: str) -> RoleTag:
     """Return an instance's role tag. Raise PermissionDenied unless it is valid for this login."""
     try:
-        tag = read_tag(value, role.tag_key)
+        tag = parse_tag(value, role.tag_key)
     except ValueError as error:
         raise PermissionDenied(str(error)) from error
     if tag.role != name.lower() or tag.instance_id not in {"", instance_id}:
         raise PermissionDenied("role tag is for another role or instance")
-    if entry_of(engine.view, TAGS, value) is not None:
+    if load_entry(engine.view, TAGS, value) is not None:
         raise PermissionDenied("role tag is deny listed")
     if not set(tag.policies or ()) <= {*role.token.policies, "default"}:
         raise PermissionDenied("policies on the role tag must be subset of policies on the role")
     return tag
 
 
-async def make(engine: AWSEngine, request: Request) -> Response | None:
+async def create_tag(engine: AWSAuthEngine, request: Request) -> Response | None:
     """Create a role tag value for an operator to set on an instance."""
     name = validate_name(request.fields["role"])
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None or not role.role_tag:
         raise BadRequest("tag creation is not enabled for this role" if role else f"entry not found for role {name}")
-    tag = Tag(
+    tag = RoleTag(
         role=name,
         policies=sanitize_policies(request.fields["policies"]) if request.has("policies") else None,
         max_ttl=request.get("max_ttl", 0.0),
@@ -99,7 +99,7 @@ async def make(engine: AWSEngine, request: Request) -> Response | None:
         raise BadRequest("cannot set both disallow_reauthentication and allow_instance_migration")
     if any(sign in text for text in (tag.instance_id, *(tag.policies or ())) for sign in ":=,"):
         raise BadRequest("a tag cannot hold names with colons, commas or equals signs")
-    value = tag.write(role.tag_key, encode_base64(random_bytes(8)))
+    value = tag.serialize(role.tag_key, encode_base64(random_bytes(8)))
     if len(value) > TAG_CHARACTERS_MAX:
         raise BadRequest(f"role tag 'value' exceeding the limit of {TAG_CHARACTERS_MAX} characters")
     response = Response(data={"tag_key": role.role_tag, "tag_value": value})
@@ -108,18 +108,18 @@ async def make(engine: AWSEngine, request: Request) -> Response | None:
     return response
 
 
-async def deny(engine: AWSEngine, value: str) -> None:
+async def deny_tag(engine: AWSAuthEngine, value: str) -> None:
     """Add a role tag to the deny list. Raise BadRequest if its signature does not verify."""
     parts = dict(part.partition("=")[::2] for part in value.split(":"))
-    role = engine.role(parts.get("r", ""))
+    role = engine.get_role(parts.get("r", ""))
     try:
-        tag = read_tag(value, b"" if role is None else role.tag_key)
+        tag = parse_tag(value, b"" if role is None else role.tag_key)
     except ValueError as error:
         raise BadRequest("failed to verify the role tag") from error
     now = engine.system.now()
     with engine.view.transaction() as tx:
         ends = now + max(tag.max_ttl, engine.system.max_lease_ttl())
-        put_entry(tx, TAGS, value, Entry(created=now, expires=ends))
+        put_entry(tx, TAGS, value, ListEntry(created=now, expires=ends))
     await tx.commit()
 
 
@@ -136,8 +136,8 @@ PATHS = (
             ),
             "disallow_reauthentication": Bool("Let the instance log in once."),
         },
-        update=make,
+        update=create_tag,
         help="Make a tag that says what an instance gets.",
     ),
-    *list_paths(TAGS, deny),
+    *declare_list_paths(TAGS, deny_tag),
 )

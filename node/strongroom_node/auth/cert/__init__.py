@@ -12,6 +12,6 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     renew_login=login.renew,
-    periodic=revocation.refresh,
+    periodic=revocation.refresh_crls,
     help="A role names authorities, or one certificate, and what a certificate must say to log in.",
 )

@@ -22,7 +22,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _changed(before: Config | None, request: Request) -> Config:
+def _update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
     config = apply_request_fields(before or Config(), request)
     if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_MAX:
@@ -31,5 +31,5 @@ def _changed(before: Config | None, request: Request) -> Config:
 
 
 PATHS = CONFIG.paths(
-    "config", fields=_FIELDS, describe=msgspec.structs.asdict, decide=_changed, help="Configure the method."
+    "config", fields=_FIELDS, describe=msgspec.structs.asdict, decide=_update_config, help="Configure the method."
 )

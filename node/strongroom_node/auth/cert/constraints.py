@@ -13,9 +13,9 @@ _CODECS: Final = {0x0C: "utf-8", 0x12: "ascii", 0x13: "ascii", 0x14: "latin-1", 
 """By ASN.1 tag: UTF8String, NumericString, PrintableString, T61String, IA5String, BMPString."""
 
 
-def allows(role: Role, leaf: x509.Certificate) -> bool:
+def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
     """Return whether a certificate's names and extensions satisfy the role's constraints."""
-    names = Names(leaf)
+    names = CertificateNames(leaf)
     wanted = (
         (role.allowed_names, [*names.common, *names.dns, *names.emails]),
         (role.allowed_common_names, names.common),
@@ -29,7 +29,7 @@ def allows(role: Role, leaf: x509.Certificate) -> bool:
     return are_right and _has_extensions(role, leaf)
 
 
-class Names:
+class CertificateNames:
     """The subject attributes and SANs of a certificate."""
 
     def __init__(self, leaf: x509.Certificate) -> None:
@@ -49,7 +49,7 @@ class Names:
         self.uris = others.get_values_for_type(x509.UniformResourceIdentifier)
 
 
-def extension_texts(leaf: x509.Certificate) -> dict[str, str]:
+def decode_extensions(leaf: x509.Certificate) -> dict[str, str]:
     """Return the extension values by OID. A value that is not an ASN.1 string is returned as an empty string."""
     return {each.oid.dotted_string: _decode_asn1_string(each.value.public_bytes()) for each in leaf.extensions}
 
@@ -62,7 +62,7 @@ def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
     """Return whether each `oid:pattern` matches its extension's string, and each `hex:oid:pattern` its bytes."""
     if not role.required_extensions:
         return True
-    texts = extension_texts(leaf)
+    texts = decode_extensions(leaf)
     raw = {each.oid.dotted_string: each.value.public_bytes().hex() for each in leaf.extensions}
     for wanted in role.required_extensions:
         number, _, pattern = wanted.removeprefix("hex:").partition(":")

@@ -4,9 +4,9 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from strongroom_node.auth.cert.ocsp import Answers
-from strongroom_node.auth.cert.records import CONFIG, LISTS, ROLES, Config, RevocationList, Role
-from strongroom_node.auth.cert.trust import Authorities
+from strongroom_node.auth.cert.ocsp import OCSPCache
+from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL
+from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.certificates import read_certificates
 from strongroom_node.sdk.engine import Engine, MountContext
 
@@ -16,7 +16,7 @@ class LoadedRole:
     """A role with its parsed certificates."""
 
     role: Role
-    authorities: Authorities
+    authorities: TrustAnchors
     responders: tuple[x509.Certificate, ...]
 
 
@@ -25,30 +25,30 @@ class CertEngine(Engine):
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
-        self.answers = Answers()
+        self.answers = OCSPCache()
         self.lists_due: dict[str, float] = {}
         """The next refresh time of each CRL, by name."""
 
-    def config(self) -> Config:
+    def get_config(self) -> Config:
         """Return the mount's configuration."""
         return CONFIG.get(self.view) or Config()
 
-    def role(self, name: str) -> LoadedRole | None:
+    def get_role(self, name: str) -> LoadedRole | None:
         """Return the role with this lowercase name, or None."""
         return self.view.get_checked(ROLES.folder + name, load_role)
 
-    def roles(self) -> dict[str, LoadedRole]:
+    def load_roles(self) -> dict[str, LoadedRole]:
         """Return all roles by name."""
-        found = {name: self.role(name) for name in ROLES.names(self.view)}
+        found = {name: self.get_role(name) for name in ROLES.names(self.view)}
         return {name: role for name, role in found.items() if role is not None}
 
-    def revocation_lists(self) -> dict[str, RevocationList]:
+    def load_crls(self) -> dict[str, StoredCRL]:
         """Return all CRLs by name."""
-        return LISTS.all(self.view)
+        return CRLS.all(self.view)
 
 
 def load_role(data: bytes) -> LoadedRole:
     """Decode a stored role and parse its certificates."""
     role = ROLES.decode(data)
     responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
-    return LoadedRole(role, Authorities(read_certificates(role.certificate)), responders)
+    return LoadedRole(role, TrustAnchors(read_certificates(role.certificate)), responders)

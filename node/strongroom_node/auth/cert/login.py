@@ -9,10 +9,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongroom_node.auth.cert import ocsp
-from strongroom_node.auth.cert.constraints import Names, allows, extension_texts
+from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
-from strongroom_node.auth.cert.records import REVOKED, ROLES, RevocationList
-from strongroom_node.auth.cert.trust import Chain, Untrusted
+from strongroom_node.auth.cert.records import REVOKED, ROLES, StoredCRL
+from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
 from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
@@ -26,7 +26,7 @@ _NO_ROLE: Final = "no chain matching all constraints could be found for this log
 _KEY: Final = "public_key"
 
 
-class Match(NamedTuple):
+class RoleMatch(NamedTuple):
     """A role that matches a certificate, and the chain from that certificate to the role's CA."""
 
     name: str
@@ -46,7 +46,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
     return Response(
         login=Login(
             alias=metadata["common_name"],
-            alias_metadata=metadata if engine.config().enable_identity_alias_metadata else {},
+            alias_metadata=metadata if engine.get_config().enable_identity_alias_metadata else {},
             display_name=role.display_name,
             metadata=metadata,
             internal={_KEY: _hash_public_key(leaf)},
@@ -60,10 +60,10 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     """Renew a token if the client presents the same key and the role still accepts it. Otherwise raise BadRequest."""
     token = request.auth
     name = "" if token is None else token.meta.get("cert_name", "")
-    loaded = engine.role(name) if name else None
+    loaded = engine.get_role(name) if name else None
     if token is None or loaded is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
-    if not engine.config().disable_binding:
+    if not engine.get_config().disable_binding:
         chain = _parse_client_chain(request)
         await _find_matching_role(engine, chain, name)
         if request.secret_data.get(_KEY) != _hash_public_key(chain[0]):
@@ -86,27 +86,29 @@ def _parse_client_chain(request: Request) -> Chain:
         raise BadRequest("the client certificate cannot be read") from None
 
 
-async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Match:
+async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> RoleMatch:
     """Return the first matching role, trying only `name` if it is set. Raise BadRequest if none matches."""
-    asked = engine.role(name) if is_name(name) else None
-    roles = engine.roles() if not name else {name: asked} if asked is not None else {}
+    asked = engine.get_role(name) if is_name(name) else None
+    roles = engine.load_roles() if not name else {name: asked} if asked is not None else {}
     now = engine.system.now()
-    for match in await engine.system.run_blocking(matches, roles, chain, datetime.fromtimestamp(now, UTC)):
+    for match in await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC)):
         role = match.loaded.role
         if role.ocsp_enabled and len(match.chain) > 1:
-            question = ocsp.Question(
+            question = ocsp.OCSPQuery(
                 match.chain[0], match.chain[1], match.loaded.responders, role.ocsp_this_update_max_age
             )
-            if not await ocsp.is_good(role, question, engine.answers, now, engine.config().ocsp_cache_size):
+            if not await ocsp.passes_ocsp_check(
+                role, question, engine.answers, now, engine.get_config().ocsp_cache_size
+            ):
                 continue
-        present = engine.role(match.name)  # the role may have changed or been deleted during the checks
+        present = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
         is_same = present is not None and present.role == role
-        if is_same and not _is_revoked(match.chain, engine.revocation_lists()):
+        if is_same and not _is_revoked(match.chain, engine.load_crls()):
             return match
     raise BadRequest(_NO_ROLE)
 
 
-def matches(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[Match]:
+def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[RoleMatch]:
     """Return the roles that match a certificate, shortest chain first. Raise BadRequest if no role trusts it.
 
     Each distinct CA bundle is verified once, however many roles share it. Each takes up to a few milliseconds.
@@ -116,8 +118,8 @@ def matches(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> lis
     reasons = [""]
     for text, loaded in {each.role.certificate: each for each in roles.values()}.items():
         try:
-            found[text] = loaded.authorities.chain_of(leaf, tuple(sent), now)
-        except Untrusted as error:
+            found[text] = loaded.authorities.verify_chain(leaf, tuple(sent), now)
+        except CertificateUntrusted as error:
             reasons.append(str(error))
     if not found:
         reason = max(reasons, key=bool)
@@ -127,15 +129,15 @@ def matches(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> lis
             else "invalid certificate or no client certificate supplied"
         )
     fitting = [
-        Match(name, loaded, found[loaded.role.certificate])
+        RoleMatch(name, loaded, found[loaded.role.certificate])
         for name, loaded in roles.items()
-        if loaded.role.certificate in found and allows(loaded.role, leaf)
+        if loaded.role.certificate in found and satisfies_constraints(loaded.role, leaf)
     ]
     return sorted(fitting, key=lambda match: len(match.chain))
 
 
-def _is_revoked(chain: Chain, lists: Mapping[str, RevocationList]) -> bool:
-    return any(each.names(certificate) for each in lists.values() for certificate in chain)
+def _is_revoked(chain: Chain, lists: Mapping[str, StoredCRL]) -> bool:
+    return any(each.is_revoked(certificate) for each in lists.values() for certificate in chain)
 
 
 def _hash_public_key(leaf: x509.Certificate) -> str:
@@ -145,15 +147,15 @@ def _hash_public_key(leaf: x509.Certificate) -> str:
     return digest.finalize().hex()
 
 
-def _build_metadata(match: Match, leaf: x509.Certificate) -> dict[str, str]:
+def _build_metadata(match: RoleMatch, leaf: x509.Certificate) -> dict[str, str]:
     """Build the token metadata. OIDs are written with dashes, because dots separate the parts of a template."""
-    texts = extension_texts(leaf)
+    texts = decode_extensions(leaf)
     allowed = match.loaded.role.allowed_metadata_extensions
     return {
         **{number.replace(".", "-"): texts[number] for number in allowed if number in texts},
         "authority_key_id": _format_key_id(leaf, x509.AuthorityKeyIdentifier),
         "cert_name": match.name,
-        "common_name": next(iter(Names(leaf).common), ""),
+        "common_name": next(iter(CertificateNames(leaf).common), ""),
         "serial_number": str(leaf.serial_number),
         "subject_key_id": _format_key_id(leaf, x509.SubjectKeyIdentifier),
     }

@@ -20,11 +20,11 @@ from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.web import WebFailed, send_request
 
 SERVERS_MAX: Final = 4
-SERVER_SECONDS_MAX: Final = 5.0
+SERVER_TIMEOUT_SECONDS: Final = 5.0
 """Timeout per server. A login queries the servers sequentially."""
 
-ANSWERS_DEFAULT: Final = 100
-ANSWER_SECONDS_MAX: Final = 3600.0
+CACHE_SIZE_DEFAULT: Final = 100
+CACHE_TTL_SECONDS_MAX: Final = 3600.0
 """Maximum time to cache a response. CAs issue responses that are valid for days, but may revoke sooner."""
 
 _RETRY_DELAY_SECONDS: Final = 0.05
@@ -35,7 +35,7 @@ _DELEGATES_MAX: Final = 4
 _STATUSES: Final = {ocsp.OCSPCertStatus.GOOD: True, ocsp.OCSPCertStatus.REVOKED: False}
 
 
-class Question(NamedTuple):
+class OCSPQuery(NamedTuple):
     """An OCSP query: a certificate, its issuer, and additional trusted responders."""
 
     leaf: x509.Certificate
@@ -45,29 +45,29 @@ class Question(NamedTuple):
     """How old a response's thisUpdate may be, in seconds; 0 for any age."""
 
 
-Asked = tuple[bytes, tuple[str, ...], str, bool, float]
+CacheKey = tuple[bytes, tuple[str, ...], str, bool, float]
 """Cache key: a certificate and the role's OCSP settings. A response valid for one role may not be for another."""
 
 
-def _build_cache_key(role: Role, leaf: x509.Certificate) -> Asked:
+def _build_cache_key(role: Role, leaf: x509.Certificate) -> CacheKey:
     fingerprint = leaf.fingerprint(hashes.SHA256())
     servers, signers = role.ocsp_servers_override, role.ocsp_ca_certificates
     return fingerprint, servers, signers, role.ocsp_query_all_servers, role.ocsp_this_update_max_age
 
 
-class Answers:
+class OCSPCache:
     """A bounded cache of the latest OCSP results."""
 
     def __init__(self) -> None:
         """Start with an empty cache."""
-        self._known: OrderedDict[Asked, tuple[bool, float]] = OrderedDict()
+        self._known: OrderedDict[CacheKey, tuple[bool, float]] = OrderedDict()
 
-    def find(self, asked: Asked, now: float) -> bool | None:
+    def find(self, asked: CacheKey, now: float) -> bool | None:
         """Return whether the certificate's cached status is good, or None if there is no unexpired result."""
         is_good, until = self._known.get(asked, (None, 0.0))
         return is_good if now < until else None
 
-    def keep(self, asked: Asked, is_good: bool, until: float, most: int) -> None:
+    def put(self, asked: CacheKey, is_good: bool, until: float, most: int) -> None:
         """Cache a result, and evict the oldest entries beyond `most`."""
         self._known[asked] = is_good, until
         self._known.move_to_end(asked)
@@ -75,7 +75,7 @@ class Answers:
             self._known.popitem(last=False)
 
 
-async def is_good(role: Role, question: Question, answers: Answers, now: float, answers_max: int) -> bool:
+async def passes_ocsp_check(role: Role, question: OCSPQuery, answers: OCSPCache, now: float, answers_max: int) -> bool:
     """Return whether a certificate passes the role's OCSP check.
 
     The first definite response decides, unless the role requires all servers to agree. Without a definite result,
@@ -96,27 +96,31 @@ async def is_good(role: Role, question: Question, answers: Answers, now: float, 
     verdict = all(good for good, _ in found)
     if not found or (verdict and role.ocsp_query_all_servers and len(found) < len(servers)):
         return role.ocsp_fail_open
-    answers.keep(asked, verdict, min(until for _, until in found), answers_max or ANSWERS_DEFAULT)
+    answers.put(asked, verdict, min(until for _, until in found), answers_max or CACHE_SIZE_DEFAULT)
     return verdict
 
 
-async def _query_responder(url: str, question: Question, now: float, *, retries: int) -> tuple[bool, float] | None:
+async def _query_responder(url: str, question: OCSPQuery, now: float, *, retries: int) -> tuple[bool, float] | None:
     """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
     asked = ocsp.OCSPRequestBuilder().add_certificate(question.leaf, question.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
     with suppress(TimeoutError):
-        async with asyncio.timeout(SERVER_SECONDS_MAX):
+        async with asyncio.timeout(SERVER_TIMEOUT_SECONDS):
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
                 with suppress(WebFailed):
                     response = await send_request("POST", url, headers=headers, body=asked.public_bytes(Encoding.DER))
                     if response.status < 500:
-                        return read_answer(response.body, asked, question, now) if response.status == 200 else None
+                        return (
+                            parse_ocsp_response(response.body, asked, question, now) if response.status == 200 else None
+                        )
     return None
 
 
-def read_answer(body: bytes, asked: ocsp.OCSPRequest, question: Question, now: float) -> tuple[bool, float] | None:
+def parse_ocsp_response(
+    body: bytes, asked: ocsp.OCSPRequest, question: OCSPQuery, now: float
+) -> tuple[bool, float] | None:
     """Return whether the certificate is good and when that result expires, or None for an invalid response."""
     try:
         response = ocsp.load_der_ocsp_response(body)
@@ -141,7 +145,7 @@ def _extract_status(
         if each.this_update_utc > at + _SKEW or (ends is not None and ends < at - _SKEW):
             return None
         is_good = _STATUSES.get(each.certificate_status)
-        until = now if ends is None else min(ends.timestamp(), now + ANSWER_SECONDS_MAX)
+        until = now if ends is None else min(ends.timestamp(), now + CACHE_TTL_SECONDS_MAX)
         if max_age and is_good:  # an old response still proves a revocation
             until = min(until, too_old := each.this_update_utc.timestamp() + max_age)
             if too_old < now:
@@ -150,7 +154,7 @@ def _extract_status(
     return None
 
 
-def _is_authentic(response: ocsp.OCSPResponse, question: Question, now: datetime) -> bool:
+def _is_authentic(response: ocsp.OCSPResponse, question: OCSPQuery, now: datetime) -> bool:
     """Return whether the issuer, a responder trusted by the role, or a delegate of either signed the response."""
     trusted = [question.issuer, *question.responders]
     delegates = [each for each in response.certificates[:_DELEGATES_MAX] if _is_delegate(each, trusted, now)]

@@ -16,7 +16,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disable_binding: bool = False
     enable_identity_alias_metadata: bool = False
     ocsp_cache_size: int = 0
-    """0 selects `ocsp.ANSWERS_DEFAULT`."""
+    """0 selects `ocsp.CACHE_SIZE_DEFAULT`."""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -49,7 +49,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {**shown, **lists, **self.token.describe()}
 
 
-class RevocationList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored CRL. `issuer` is the CA's name in DER, and serial numbers are big-endian.
 
     `issuer_text` is the issuer's name normalized for comparison, and `made_at` is the CRL's thisUpdate. Records from
@@ -64,26 +64,26 @@ class RevocationList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     made_at: float = 0.0
     is_unverified: bool = False
 
-    def names(self, certificate: x509.Certificate) -> bool:
+    def is_revoked(self, certificate: x509.Certificate) -> bool:
         """Return whether this CRL revokes the certificate."""
-        if serial_bytes(certificate.serial_number) not in self.serials:
+        if encode_serial(certificate.serial_number) not in self.serials:
             return False
-        return certificate.issuer.public_bytes() == self.issuer or name_text(certificate.issuer) == self.issuer_text
+        return (
+            certificate.issuer.public_bytes() == self.issuer or normalize_name(certificate.issuer) == self.issuer_text
+        )
 
 
-def name_text(name: x509.Name) -> str:
+def normalize_name(name: x509.Name) -> str:
     """Normalize a name for comparison, ignoring case, extra spaces and string types (RFC 5280, section 7.1)."""
     return " ".join(name.rfc4514_string().casefold().split())
 
 
-def serial_bytes(number: int) -> bytes:
+def encode_serial(number: int) -> bytes:
     """Encode a serial number's absolute value in minimal bytes. Some old CAs issued negative serial numbers."""
     return abs(number).to_bytes((number.bit_length() + 7) // 8)
 
 
-def _record_new_revocations(
-    tx: Transaction, _key: str, before: RevocationList | None, after: RevocationList | None
-) -> None:
+def _record_new_revocations(tx: Transaction, _key: str, before: StoredCRL | None, after: StoredCRL | None) -> None:
     """Invalidate logins that are waiting for MFA, unless the new CRL revokes no additional certificates."""
     if after is not None and (
         before is None or before.issuer_text != after.issuer_text or not after.serials <= before.serials
@@ -94,5 +94,5 @@ def _record_new_revocations(
 REVOKED: Final = "revoked"
 """Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-LISTS: Final = Records("crl/", RevocationList, on_change=_record_new_revocations)
+CRLS: Final = Records("crl/", StoredCRL, on_change=_record_new_revocations)
 ROLES: Final = Records("cert/", Role)

@@ -6,7 +6,7 @@ import structlog
 from cryptography import x509
 
 from strongroom_node.auth.cert.engine import CertEngine
-from strongroom_node.auth.cert.records import LISTS, RevocationList, name_text, serial_bytes
+from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, normalize_name
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
@@ -15,13 +15,13 @@ from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.sdk.web import WebFailed, send_request
 
-LIST_BYTES_MAX: Final = 4 << 20
+CRL_BYTES_MAX: Final = 4 << 20
 """Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
 
 REFRESH_SECONDS_MAX: Final = 3600.0
 """CAs publish a new CRL long before the previous one expires."""
 
-_LIST_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
+_CRL_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
 _ENTRY_EXTENSIONS: Final = (x509.CRLReason, x509.InvalidityDate)
 
 _PEM: Final = b"-----BEGIN"
@@ -31,9 +31,9 @@ _log = structlog.get_logger("cert")
 
 async def read(engine: CertEngine, request: Request) -> Response | None:
     """Return the serial numbers in a CRL."""
-    found = LISTS.find(engine, request)
+    found = CRLS.find(engine, request)
     if found is None:
-        raise BadRequest(f"no such CRL {LISTS.key(request)[:64]}")
+        raise BadRequest(f"no such CRL {CRLS.key(request)[:64]}")
     data: dict[str, Any] = {"serials": {str(int.from_bytes(serial)): {} for serial in sorted(found.serials)}}
     if found.url:
         data["cdp"] = {"url": found.url, "valid_until": format_micros(micros(found.next_update))}
@@ -45,15 +45,15 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
-    found = await _parse_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
-    await LISTS.change(engine, request, lambda _before, _request: found)
+    found = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
+    await CRLS.change(engine, request, lambda _before, _request: found)
     return build_empty_response(_UNVERIFIED) if found.url and found.is_unverified else None
 
 
-async def refresh(engine: CertEngine) -> None:
+async def refresh_crls(engine: CertEngine) -> None:
     """Fetch the CRLs that are due. If a fetch fails, keep the stored CRL and retry in a minute."""
     now = engine.system.now()
-    for name, before in engine.revocation_lists().items():
+    for name, before in engine.load_crls().items():
         if not before.url or now < engine.lists_due.get(name, 0.0):
             continue
         try:
@@ -64,13 +64,13 @@ async def refresh(engine: CertEngine) -> None:
             continue
         if found != before:
             with engine.view.transaction() as tx:
-                if LISTS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
-                    LISTS.put(tx, name, before, found)
+                if CRLS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
+                    CRLS.put(tx, name, before, found)
             await tx.commit()
         engine.lists_due[name] = min(max(found.next_update, now), now + REFRESH_SECONDS_MAX)
 
 
-def _require_newer(found: RevocationList, before: RevocationList) -> None:
+def _require_newer(found: StoredCRL, before: StoredCRL) -> None:
     """Raise BadRequest if a fetched CRL has a different issuer than the stored one, or is older.
 
     A man in the middle could undo revocations with an older CRL, or with one from an issuer whose signature cannot be
@@ -84,39 +84,39 @@ def _require_newer(found: RevocationList, before: RevocationList) -> None:
         raise BadRequest("the CRL is older than the one before")
 
 
-async def _fetch(engine: CertEngine, url: str) -> RevocationList:
+async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
     try:
-        answer = await send_request("GET", url, bytes_max=LIST_BYTES_MAX)
+        answer = await send_request("GET", url, bytes_max=CRL_BYTES_MAX)
     except WebFailed as error:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if answer.status != 200:
         raise BadRequest(f"failed to fetch CRL: the server answered {answer.status}")
-    return await _parse_crl(engine, answer.body, url)
+    return await _load_x509_crl(engine, answer.body, url)
 
 
-async def _parse_crl(engine: CertEngine, data: bytes, url: str) -> RevocationList:
-    authorities = [each for loaded in engine.roles().values() for each in loaded.authorities.certificates]
-    return await engine.system.run_blocking(parse_list, data, url, authorities)
+async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
+    authorities = [each for loaded in engine.load_roles().values() for each in loaded.authorities.certificates]
+    return await engine.system.run_blocking(parse_crl, data, url, authorities)
 
 
-def parse_list(data: bytes, url: str, authorities: list[x509.Certificate]) -> RevocationList:
+def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> StoredCRL:
     """Parse a CRL in PEM or DER, which takes up to a second. Raise BadRequest if it is invalid.
 
     If a known CA has the issuer's name, it must have signed the CRL. Otherwise a man in the middle could undo
     revocations.
     """
-    if len(data) > LIST_BYTES_MAX:
-        raise BadRequest(f"a CRL may have {LIST_BYTES_MAX} bytes")
+    if len(data) > CRL_BYTES_MAX:
+        raise BadRequest(f"a CRL may have {CRL_BYTES_MAX} bytes")
     try:
         found = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
-        issuer_text = name_text(found.issuer)
-        named = [each for each in authorities if name_text(each.subject) == issuer_text]
+        issuer_text = normalize_name(found.issuer)
+        named = [each for each in authorities if normalize_name(each.subject) == issuer_text]
         if named and not any(found.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
             raise BadRequest("the CRL is not signed by the authority that it names")
         _require_complete(found)
         ends = found.next_update_utc
-        serials = frozenset(serial_bytes(each.serial_number) for each in found)
-        return RevocationList(
+        serials = frozenset(encode_serial(each.serial_number) for each in found)
+        return StoredCRL(
             issuer=found.issuer.public_bytes(),
             serials=serials,
             url=url,
@@ -142,7 +142,7 @@ def _require_complete(found: x509.CertificateRevocationList) -> None:
                 if point.indirect_crl or point.only_some_reasons:
                     raise BadRequest("this CRL is indirect or for some reasons only: give the complete one")
             case _:
-                _reject_unknown_critical(extension, _LIST_EXTENSIONS)
+                _reject_unknown_critical(extension, _CRL_EXTENSIONS)
     for entry in found:
         for extension in entry.extensions:
             _reject_unknown_critical(extension, _ENTRY_EXTENSIONS)
@@ -155,11 +155,11 @@ def _reject_unknown_critical(
         raise BadRequest(f"the CRL has a critical extension that is not supported: {extension.oid.dotted_string}")
 
 
-PATHS = LISTS.paths(
+PATHS = CRLS.paths(
     "crls/{name}",
     fields={
         "name": Name("Name of the list."),
-        "crl": Text("The list, in PEM.", max_length=LIST_BYTES_MAX),
+        "crl": Text("The list, in PEM.", max_length=CRL_BYTES_MAX),
         "url": Text("Where the list is fetched, now and again from time to time."),
     },
     read=read,

@@ -6,7 +6,7 @@ import msgspec
 from cryptography import x509
 
 from strongroom_node.auth.cert.records import ROLES, Role
-from strongroom_node.auth.cert.trust import is_for_clients
+from strongroom_node.auth.cert.trust import allows_client_auth
 from strongroom_node.sdk.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
@@ -59,7 +59,7 @@ def _validate_certificates(role: Role) -> None:
     certificates = _parse_certificates(role.certificate, "failed to parse certificate")
     if role.ocsp_ca_certificates:
         _parse_certificates(role.ocsp_ca_certificates, "failed to parse ocsp_ca_certificates")
-    if not is_ca_certificate(certificates[0]) and not is_for_clients(certificates[0]):
+    if not is_ca_certificate(certificates[0]) and not allows_client_auth(certificates[0]):
         raise BadRequest("nonCA certificates should have TLS client authentication set as an extended key usage")
 
 

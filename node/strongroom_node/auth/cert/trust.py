@@ -19,10 +19,10 @@ _LEAF_RULES: Final = (
     ExtensionPolicy.webpki_defaults_ee()
     .may_be_present(x509.SubjectAlternativeName, Criticality.AGNOSTIC, None)
     .may_be_present(x509.AuthorityKeyIdentifier, Criticality.AGNOSTIC, None)
-    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # checked by `is_for_clients`
+    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # checked by `allows_client_auth`
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)  # no policy is required, so any is valid
 )
-_AUTHORITY_RULES: Final = (
+_CA_RULES: Final = (
     ExtensionPolicy.webpki_defaults_ca()
     .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)
@@ -32,11 +32,11 @@ _AUTHORITY_RULES: Final = (
 )
 
 
-class Untrusted(Exception):
+class CertificateUntrusted(Exception):
     """The certificate is not trusted or not usable. The message is empty if its issuer is unknown."""
 
 
-class Authorities:
+class TrustAnchors:
     """The trust anchors of a role: CA certificates and directly trusted client certificates."""
 
     def __init__(self, certificates: Chain) -> None:
@@ -45,30 +45,30 @@ class Authorities:
         self._names = {certificate.subject for certificate in certificates}
         self._store = Store(list(certificates))
 
-    def chain_of(self, leaf: x509.Certificate, sent: Chain, now: datetime) -> Chain:
-        """Return the chain from a client certificate to a trust anchor, including both. Raise Untrusted if none exists.
+    def verify_chain(self, leaf: x509.Certificate, sent: Chain, now: datetime) -> Chain:
+        """Return the chain from a client certificate to a trust anchor, including both. Raises CertificateUntrusted.
 
         `sent` holds the intermediates that the client sent. Only one per subject is tried, because a client could send
         many that sign each other. One issued directly by a trust anchor is preferred.
         """
         if not leaf.not_valid_before_utc <= now <= leaf.not_valid_after_utc:
-            raise Untrusted("certificate has expired or is not yet valid")
+            raise CertificateUntrusted("certificate has expired or is not yet valid")
         if leaf in self.certificates:
             return (leaf,)
         between = {each.subject: each for each in sorted(sent, key=lambda each: each.issuer in self._names)}
         if not self._names.intersection([leaf.issuer, *(each.issuer for each in between.values())]):
-            raise Untrusted
-        if not is_for_clients(leaf):
-            raise Untrusted("certificate specifies an incompatible key usage")
-        rules = PolicyBuilder().extension_policies(ca_policy=_AUTHORITY_RULES, ee_policy=_LEAF_RULES)
+            raise CertificateUntrusted
+        if not allows_client_auth(leaf):
+            raise CertificateUntrusted("certificate specifies an incompatible key usage")
+        rules = PolicyBuilder().extension_policies(ca_policy=_CA_RULES, ee_policy=_LEAF_RULES)
         verifier = rules.store(self._store).time(now).max_chain_depth(DEPTH_MAX).build_client_verifier()
         try:
             return tuple(verifier.verify(leaf, list(between.values())).chain)
         except VerificationError as error:
-            raise Untrusted(_extract_reason(error)) from None
+            raise CertificateUntrusted(_extract_reason(error)) from None
 
 
-def is_for_clients(certificate: x509.Certificate) -> bool:
+def allows_client_auth(certificate: x509.Certificate) -> bool:
     """Return True unless the certificate has an extended key usage that excludes client authentication."""
     try:
         usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value

@@ -9,14 +9,14 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from strongroom_node.auth.github.engine import is_key
+from strongroom_node.auth.github.engine import is_valid_map_key
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable, UpstreamFailed
 
 T = TypeVar("T")
 
 BASE_URL: Final = "https://api.github.com/"
-PAGE: Final = 100
+PAGE_SIZE: Final = 100
 """GitHub's maximum page size."""
 PAGES_MAX: Final = 20
 """No user is in 2,000 teams. Without this limit, a server that always links a next page would stall a login forever."""
@@ -44,7 +44,7 @@ class _User(msgspec.Struct):
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class GitHubUser:
     """The owner of a token, with their organizations and teams."""
 
     login: str
@@ -52,18 +52,18 @@ class Caller:
     teams: list[Team]
 
 
-async def who_is(base_url: str, token: str) -> Caller:
+async def fetch_token_owner(base_url: str, token: str) -> GitHubUser:
     """Return the owner of a token. Raise PermissionDenied if the token is invalid or lacks the required scope."""
     if _TOKEN.fullmatch(token) is None:
         raise BadRequest("invalid token")
     user = (await _fetch_page(base_url, "user", token, _User))[0]
-    if not is_key(user.login):  # it becomes the alias name, which policy templates use
+    if not is_valid_map_key(user.login):  # it becomes the alias name, which policy templates use
         raise PermissionDenied
     organizations = await _fetch_all_pages(base_url, "user/orgs", token, list[Organization])
-    return Caller(user.login, organizations, await _fetch_all_pages(base_url, "user/teams", token, list[Team]))
+    return GitHubUser(user.login, organizations, await _fetch_all_pages(base_url, "user/teams", token, list[Team]))
 
 
-async def organization_id(base_url: str, name: str) -> int:
+async def fetch_organization_id(base_url: str, name: str) -> int:
     """Return an organization's ID, which needs no token. Raise UpstreamFailed or PermissionDenied."""
     return (await _fetch_page(base_url, f"orgs/{name}", "", Organization))[0].id
 
@@ -72,7 +72,7 @@ async def _fetch_all_pages(base_url: str, path: str, token: str, kind: type[list
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     found: list[T] = []
     for page in range(1, PAGES_MAX + 1):
-        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE}&page={page}", token, kind)
+        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, kind)
         found += items
         if not has_more:
             return found

@@ -4,8 +4,8 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.github.api import organization_id
-from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, is_key
+from strongroom_node.auth.github.api import fetch_organization_id
+from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, is_valid_map_key
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Int, Text
@@ -27,9 +27,9 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 async def write(engine: GitHubEngine, request: Request) -> Response | None:
     """Update the provided fields. Look up the organization ID on GitHub if it is not known."""
-    before = engine.config() or Config(organization="")
+    before = engine.get_config() or Config(organization="")
     named = request.fields.get("organization", before.organization)
-    if not is_key(named):
+    if not is_valid_map_key(named):
         raise BadRequest("organization is a required parameter" if not named else "organization is no GitHub name")
     base_url = before.base_url
     if request.has("base_url"):
@@ -38,7 +38,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     number, warning = request.fields.get("organization_id", before.organization_id if is_same else 0), ""
     if not number:
         try:
-            number = await organization_id(base_url, named)
+            number = await fetch_organization_id(base_url, named)
         except RequestError as error:
             warning = NO_ID.format(reason="; ".join(error.messages))
 
@@ -58,7 +58,7 @@ def _normalize_base_url(url: str) -> str:
         raise BadRequest(f"error parsing given base_url: {error}") from error
 
 
-async def remember_id(engine: GitHubEngine, config: Config, number: int) -> None:
+async def store_organization_id(engine: GitHubEngine, config: Config, number: int) -> None:
     """Store the organization ID seen at the first login, unless the configuration has changed in the meantime."""
     with engine.view.transaction() as tx:
         if CONFIG.get(tx) == config:

@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import UnsupportedPath
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
 
-EVERYBODY: Final = "default"
+DEFAULT_KEY: Final = "default"
 """The map entry whose policies apply to every member, as in Vault."""
 
 _KEY: Final = re.compile(r"[\w-]{1,256}", re.ASCII)
@@ -26,13 +26,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
 
-def is_key(name: str) -> bool:
+def is_valid_map_key(name: str) -> bool:
     """Return whether a string is a valid login or team slug. A team's display name often is not."""
     return _KEY.fullmatch(name) is not None
 
 
 def _validate_key(name: str) -> str:
-    if not is_key(name):
+    if not is_valid_map_key(name):
         raise UnsupportedPath
     return name
 
@@ -50,17 +50,21 @@ USERS: Final = _declare_policy_map("user/")
 class GitHubEngine(Engine):
     """A github mount."""
 
-    def config(self) -> Config | None:
+    def get_config(self) -> Config | None:
         """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
-    def mapped(self, teams: Iterable[str], user: str) -> dict[str, str]:
+    def find_mappings(self, teams: Iterable[str], user: str) -> dict[str, str]:
         """Return the map entries that apply to this user and these teams, by storage key."""
-        names = [(TEAMS, name) for name in (EVERYBODY, *teams)] + [(USERS, name) for name in (EVERYBODY, user)]
-        found = {each.folder + name.lower(): each.get(self.view, name.lower()) for each, name in names if is_key(name)}
+        names = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
+        found = {
+            each.folder + name.lower(): each.get(self.view, name.lower())
+            for each, name in names
+            if is_valid_map_key(name)
+        }
         return {key: text for key, text in found.items() if text}
 
 
-def policies_in(texts: Iterable[str]) -> tuple[str, ...]:
+def collect_policies(texts: Iterable[str]) -> tuple[str, ...]:
     """Return the policy names in these map entries."""
     return sanitize_policies([policy for text in texts for policy in text.split(",")])

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from strongroom_node.auth.github.api import who_is
-from strongroom_node.auth.github.config import remember_id
-from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, policies_in
+from strongroom_node.auth.github.api import fetch_token_owner
+from strongroom_node.auth.github.config import store_organization_id
+from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, collect_policies
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, require_same_policies, require_unchanged
@@ -18,7 +18,7 @@ async def login(engine: GitHubEngine, request: Request) -> Response | None:
     token = str(request.get("token", ""))
     if not token:
         raise BadRequest("missing token")
-    config = engine.config()
+    config = engine.get_config()
     if config is None:
         raise BadRequest("configuration has not been set")
     login = await _verify_membership(engine, config, request, token)
@@ -32,8 +32,8 @@ async def _verify_membership(engine: GitHubEngine, config: Config, request: Requ
     """Build the login for a GitHub token. Raise PermissionDenied unless its owner is in the organization."""
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    caller = await who_is(config.base_url, token)
-    before, config = config, engine.config() or Config(organization="")
+    caller = await fetch_token_owner(config.base_url, token)
+    before, config = config, engine.get_config() or Config(organization="")
     require_unchanged(replace(before, organization_id=0), replace(config, organization_id=0))  # a login may have set it
     organization = next(
         (
@@ -47,25 +47,25 @@ async def _verify_membership(engine: GitHubEngine, config: Config, request: Requ
     if organization is None:
         raise PermissionDenied("user is not part of required org")
     if not config.organization_id:
-        await remember_id(engine, config, organization.id)
+        await store_organization_id(engine, config, organization.id)
     names = [
         name for team in caller.teams if team.organization.id == organization.id for name in (team.slug, team.name)
     ]
-    mapped = engine.mapped(names, caller.login)
+    mapped = engine.find_mappings(names, caller.login)
     return Login(
         alias=caller.login,
         groups=list(dict.fromkeys(name for name in names if name)),
         display_name=caller.login,
         metadata={"username": caller.login, "org": organization.login},
         internal={"token": token},
-        token=config.token.adding(policies_in(mapped.values())),
+        token=config.token.adding(collect_policies(mapped.values())),
         records=(CONFIG.folder, *mapped),
     )
 
 
 async def renew(engine: GitHubEngine, request: Request) -> Response | None:
     """Verify the user with GitHub again. Deny the renewal if they left the organization or their policies changed."""
-    token, config = request.auth, engine.config()
+    token, config = request.auth, engine.get_config()
     if token is None or config is None:
         raise BadRequest("failed to renew entry: the configuration is gone")
     login = await _verify_membership(engine, config, request, str(request.secret_data.get("token", "")))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from strongroom_node.auth.github.engine import EVERYBODY, TEAMS, USERS, GitHubEngine
+from strongroom_node.auth.github.engine import DEFAULT_KEY, TEAMS, USERS, GitHubEngine
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
@@ -19,7 +19,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
     listed, one = records.paths(
         f"map/{name}/{{key}}",
         fields={
-            "key": Name(f'{key} "{EVERYBODY}" stands for every member.'),
+            "key": Name(f'{key} "{DEFAULT_KEY}" stands for every member.'),
             "value": Text("Names of policies, with commas between them."),
         },
         read=read,

@@ -11,8 +11,8 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS, *oidc.PATHS),
     is_auth=True,
     login_path="login",
-    role_of_login=oidc.role_of_login,
+    role_of_login=oidc.resolve_login_role,
     renew_login=login.renew,
-    periodic=oidc.sweep,
+    periodic=oidc.run_periodic_cleanup,
     help="A role says which tokens it takes, who the user is in them, and what they get.",
 )

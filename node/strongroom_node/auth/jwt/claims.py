@@ -19,7 +19,7 @@ SKEW_SECONDS: Final = 60.0
 Claims = Mapping[str, Any]
 
 
-class Expected(NamedTuple):
+class ExpectedClaims(NamedTuple):
     """The required issuer, subject and audiences. An empty issuer or subject is not checked."""
 
     issuer: str = ""
@@ -27,13 +27,13 @@ class Expected(NamedTuple):
     audiences: Sequence[str] = ()
 
 
-def check(claims: Claims, expected: Expected, role: Role, now: float) -> None:
+def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: float) -> None:
     """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
     if expected.issuer and claims.get("iss") != expected.issuer:
         raise _build_validation_error("invalid issuer (iss) claim")
     if expected.subject and claims.get("sub") != expected.subject:
         raise _build_validation_error("invalid subject (sub) claim")
-    audiences = audiences_of(claims)
+    audiences = read_audiences(claims)
     if expected.audiences and not set(audiences) & set(expected.audiences):
         raise _build_validation_error(
             "invalid audience (aud) claim: audience claim does not match any expected audience"
@@ -43,7 +43,7 @@ def check(claims: Claims, expected: Expected, role: Role, now: float) -> None:
     _check_times(claims, role, now)
 
 
-def audiences_of(claims: Claims) -> list[str]:
+def read_audiences(claims: Claims) -> list[str]:
     """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
     found = claims.get("aud", [])
     listed = [found] if isinstance(found, str) else found
@@ -67,7 +67,7 @@ def _check_times(claims: Claims, role: Role, now: float) -> None:
         raise _build_validation_error("invalid issued at (iat) claim: token issued in the future")
 
 
-def check_age(claims: Claims, role: Role, now: float) -> None:
+def check_auth_age(claims: Claims, role: Role, now: float) -> None:
     """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
     proved = _read_time_claim(claims, "auth_time")
     if role.max_age and now - proved > role.max_age + _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS):
@@ -91,7 +91,7 @@ def _build_validation_error(reason: str) -> BadRequest:
     return BadRequest(f"error validating token: {reason}")
 
 
-def find(claims: Claims, name: str) -> Any:
+def find_claim(claims: Claims, name: str) -> Any:
     """Return a claim by name, or by JSON pointer (RFC 6901) if the name starts with a slash. Return None if absent."""
     if not name.startswith("/"):
         return claims.get(name)
@@ -107,7 +107,7 @@ def find(claims: Claims, name: str) -> Any:
 
 
 def with_claim(claims: Claims, name: str, value: Any) -> Claims:
-    """Return a copy of the claims in which `find` returns a value for a name or JSON pointer."""
+    """Return a copy of the claims in which `find_claim` returns a value for a name or JSON pointer."""
     if not name.startswith("/"):
         return {**claims, name: value}
     copy = parent = dict(claims)
@@ -124,10 +124,10 @@ def _split_pointer(pointer: str) -> list[str]:
     return [part.replace("~1", "/").replace("~0", "~") for part in pointer[1:].split("/")]
 
 
-def check_bound(claims: Claims, role: Role) -> None:
+def check_bound_claims(claims: Claims, role: Role) -> None:
     """Raise BadRequest unless each bound claim has an allowed value. For a list claim, one match is enough."""
     for name, bound in role.bound_claims.items():
-        found = find(claims, name)
+        found = find_claim(claims, name)
         if found is None:
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
         wanted, given = _wrap_in_list(bound), _wrap_in_list(found)
@@ -150,9 +150,9 @@ def _is_same(one: Any, other: Any) -> bool:
     return isinstance(one, bool) == isinstance(other, bool) and bool(one == other)
 
 
-def read_user(claims: Claims, role: Role) -> str:
+def read_user_claim(claims: Claims, role: Role) -> str:
     """Return the value of the role's user claim. Raises BadRequest."""
-    user = find(claims, role.user_claim) if role.user_claim_json_pointer else claims.get(role.user_claim)
+    user = find_claim(claims, role.user_claim) if role.user_claim_json_pointer else claims.get(role.user_claim)
     if user is None:
         raise BadRequest(f'claim "{role.user_claim}" not found in token')
     if not isinstance(user, str) or not user:
@@ -160,13 +160,13 @@ def read_user(claims: Claims, role: Role) -> str:
     return user
 
 
-def login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
+def build_login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
     """Build the login for verified claims: the user, groups and metadata. Raises BadRequest."""
-    check_bound(claims, role)
-    user = read_user(claims, role)
+    check_bound_claims(claims, role)
+    user = read_user_claim(claims, role)
     metadata = {"role": name}
     for source, target in role.claim_mappings.items():
-        value = find(claims, source)
+        value = find_claim(claims, source)
         if value is not None:
             metadata[target] = value if isinstance(value, str) else msgspec.json.encode(value).decode()
     return Login(
@@ -185,7 +185,7 @@ _SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
 
 
 def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
-    found = find(claims, name)
+    found = find_claim(claims, name)
     if found is None:
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
     if isinstance(found, str) and provider in _SEPARATORS:

@@ -8,8 +8,8 @@ import structlog
 
 from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings, sign_assertion
-from strongroom_node.auth.jwt.jws import ALGORITHMS, key_of_pem
-from strongroom_node.auth.jwt.provider import Provider
+from strongroom_node.auth.jwt.jws import ALGORITHMS, load_pem_key
+from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text
@@ -99,7 +99,7 @@ def _check_source(config: Config) -> None:
         raise BadRequest(f"more than {PUBLIC_KEYS_MAX} public keys")
     for text in config.jwt_validation_pubkeys:
         try:
-            key_of_pem(text)
+            load_pem_key(text)
         except ValueError as error:
             raise BadRequest("error parsing public key: it must be PEM of RSA from 2048 bits, EC or Ed25519") from error
     for name in config.jwt_supported_algs:
@@ -126,7 +126,7 @@ async def _check_key_set(config: Config) -> None:
     """Raise BadRequest unless the keys can be fetched. The log has the reason."""
     kind = "oidc discovery" if config.oidc_discovery_url else "jwks"
     try:
-        await Provider(config).keys()
+        await ProviderClient(config).fetch_keys()
     except ValueError as error:
         raise BadRequest("could not parse CA PEM value successfully") from error
     except WebFailed as error:

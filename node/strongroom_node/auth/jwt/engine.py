@@ -11,9 +11,9 @@ from joserfc.jwk import Key
 from strongroom_node.auth.jwt.claims import Claims
 from strongroom_node.auth.jwt.entra import EntraDirectory, EntraSettings
 from strongroom_node.auth.jwt.google import GoogleDirectory, GoogleSettings
-from strongroom_node.auth.jwt.jws import ALGORITHMS, SignedToken, key_of_pem
-from strongroom_node.auth.jwt.provider import Metadata, Provider
-from strongroom_node.auth.jwt.provider_cache import Remembered
+from strongroom_node.auth.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
+from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
+from strongroom_node.auth.jwt.provider_cache import ProviderCache
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
@@ -24,30 +24,30 @@ from strongroom_node.sdk.web import WebFailed
 
 EXCHANGES_MAX: Final = 16
 """Maximum number of concurrent code exchanges, so that forged codes cannot make this node flood the provider."""
-_KEYS_PER_TURN: Final = 10
+_KEYS_PER_YIELD: Final = 10
 """Number of keys tried before yielding to other requests. Each signature check takes up to 0.2 ms."""
 
 
-class Issuer:
+class TokenIssuer:
     """The token issuer of one configuration: static public keys, or key sets fetched from a provider."""
 
     def __init__(self, engine: "JWTEngine", config: Config) -> None:
         """Send no request yet."""
         now = engine.system.now
         self.config = config
-        self.provider = Provider(config)
-        self.metadata: Remembered[Metadata] = Remembered(self.provider.metadata, now)
+        self.provider = ProviderClient(config)
+        self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
         self.exchanges = asyncio.Semaphore(EXCHANGES_MAX)
-        self._fixed = tuple(key_of_pem(text) for text in config.jwt_validation_pubkeys)
-        self._key_sets: list[Remembered[tuple[Key, ...]]] = [
-            Remembered((self.provider if source is config else Provider(source)).keys, now)
+        self._fixed = tuple(load_pem_key(text) for text in config.jwt_validation_pubkeys)
+        self._key_sets: list[ProviderCache[tuple[Key, ...]]] = [
+            ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)
             for source in config.split_by_key_set()
         ]
         settings = parse_provider_config(config)
         self._entra = EntraDirectory(settings, self.provider.tls) if isinstance(settings, EntraSettings) else None
         self._google = GoogleDirectory(settings, engine.system) if isinstance(settings, GoogleSettings) else None
 
-    async def claims(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
+    async def verify_token(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
         """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed.
 
         Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
@@ -57,11 +57,11 @@ class Issuer:
         algorithms = self.config.jwt_supported_algs or default
         if (claims := await _verify_with_keys(token, self._fixed, algorithms)) is not None:
             return claims
-        key_sets = sorted(self._key_sets, key=lambda key_set: not token.names_one_of(key_set.cached or ()))
+        key_sets = sorted(self._key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
         failure = None
         for may_refresh, key_set in product((False, True), key_sets):
             try:
-                keys = await (key_set.get(token.names_one_of) if may_refresh else key_set.get())
+                keys = await (key_set.get(token.has_known_key_id) if may_refresh else key_set.get())
             except UpstreamFailed as error:
                 failure = error
                 continue
@@ -76,9 +76,9 @@ class Issuer:
         """
         try:
             if self._entra is not None:
-                return await self._entra.extend(claims, role, access_token, is_callers_token=is_callers_token)
+                return await self._entra.extend_claims(claims, role, access_token, is_callers_token=is_callers_token)
             if self._google is not None:
-                return await self._google.extend(claims, role)
+                return await self._google.extend_claims(claims, role)
         except WebFailed as error:
             raise BadRequest(f"failed to fetch groups or user info: {error}") from error
         return claims
@@ -97,8 +97,8 @@ async def _verify_with_keys(
     token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]
 ) -> dict[str, Any] | None:
     """Return a token's claims if one of the keys verifies its signature, else None."""
-    for at in range(0, len(keys), _KEYS_PER_TURN):
-        found = token.claims(keys[at : at + _KEYS_PER_TURN], algorithms)
+    for at in range(0, len(keys), _KEYS_PER_YIELD):
+        found = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
         if found is not None:
             return found
         await asyncio.sleep(0)
@@ -111,38 +111,38 @@ class JWTEngine(Engine):
     def __init__(self, context: MountContext) -> None:
         """Start with no cached issuer. The cache is discarded whenever the configuration changes."""
         super().__init__(context)
-        self._issuer: Issuer | None = None
+        self._issuer: TokenIssuer | None = None
 
-    def issuer(self) -> Issuer:
+    def require_issuer(self) -> TokenIssuer:
         """Return the token issuer of this mount. Raise BadRequest if the mount is not configured."""
         config = CONFIG.get(self.view)
         if config is None:
             raise BadRequest("could not load configuration")
         if self._issuer is None or self._issuer.config != config:
-            self._issuer = Issuer(self, config)
+            self._issuer = TokenIssuer(self, config)
         return self._issuer
 
-    def role(self, name: str) -> Role | None:
+    def get_role(self, name: str) -> Role | None:
         """Return the role with this lowercase name, or None."""
         return ROLES.get(self.view, name)
 
-    def require_unchanged(self, issuer: Issuer, name: str, role: Role) -> None:
+    def require_unchanged(self, issuer: TokenIssuer, name: str, role: Role) -> None:
         """Raise BadRequest if the role or configuration changed while a login was waiting for the provider."""
-        require_unchanged((issuer.config, role), (self.issuer().config, self.role(name)))
+        require_unchanged((issuer.config, role), (self.require_issuer().config, self.get_role(name)))
 
-    def asked_role(self, request: Request) -> str:
+    def resolve_role_name(self, request: Request) -> str:
         """Return the name of the requested or default role.
 
         Raises BadRequest if the request names no role and the mount is not configured.
         """
-        return str(request.get("role", "") or self.issuer().config.default_role).lower()
+        return str(request.get("role", "") or self.require_issuer().config.default_role).lower()
 
-    def role_of_login(self, request: Request) -> tuple[str, Role]:
+    def require_login_role(self, request: Request) -> tuple[str, Role]:
         """Return the requested or default role with its name. Raise BadRequest if there is none."""
-        name = self.asked_role(request)
+        name = self.resolve_role_name(request)
         if not name:
             raise BadRequest("missing role")
-        role = self.role(name) if is_name(name) else None
+        role = self.get_role(name) if is_name(name) else None
         if role is None:
             raise BadRequest(f'role "{name[:100]}" could not be found')
         return name, role

@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit
 
 import msgspec
 
-from strongroom_node.auth.jwt.claims import Claims, find, with_claim
+from strongroom_node.auth.jwt.claims import Claims, find_claim, with_claim
 from strongroom_node.auth.jwt.provider import request_json
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.web import WebFailed
@@ -51,13 +51,15 @@ class EntraDirectory:
         self._settings = settings
         self._tls = tls
 
-    async def extend(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
+    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
         """Return the claims with the user's groups from Graph, if they are needed. Raises WebFailed."""
         if not role.groups_claim:
             return claims
         if self._settings.fetch_groups:
             url = _build_user_url(claims, is_callers_token=is_callers_token)
-        elif find(claims, role.groups_claim) is not None or not (url := _read_overage_url(claims, role.groups_claim)):
+        elif find_claim(claims, role.groups_claim) is not None or not (
+            url := _read_overage_url(claims, role.groups_claim)
+        ):
             return claims
         if not access_token:
             raise WebFailed(
@@ -86,8 +88,8 @@ def _build_user_url(claims: Claims, *, is_callers_token: bool) -> str:
 
 def _read_overage_url(claims: Claims, groups_claim: str) -> str:
     """Return the Graph URL of a distributed claim (OpenID Connect Core 1.0, 5.6.2), or "" if there is none."""
-    source = find(claims, f"/_claim_names/{groups_claim.removeprefix('/')}")
-    endpoint = find(claims, f"/_claim_sources/{source}/endpoint") if isinstance(source, str) else None
+    source = find_claim(claims, f"/_claim_names/{groups_claim.removeprefix('/')}")
+    endpoint = find_claim(claims, f"/_claim_sources/{source}/endpoint") if isinstance(source, str) else None
     if not isinstance(endpoint, str):
         return ""
     try:

@@ -16,9 +16,9 @@ from joserfc import jwt
 from joserfc.errors import JoseError
 from joserfc.jwk import RSAKey
 
-from strongroom_node.auth.jwt.claims import Claims, read_user, with_claim
+from strongroom_node.auth.jwt.claims import Claims, read_user_claim, with_claim
 from strongroom_node.auth.jwt.provider import request_json
-from strongroom_node.auth.jwt.provider_cache import Remembered
+from strongroom_node.auth.jwt.provider_cache import ProviderCache
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebFailed
@@ -118,11 +118,11 @@ class GoogleDirectory:
         """Send no request yet."""
         self._settings = settings
         self._system = system
-        self._access_token: Remembered[str] = Remembered(self._fetch_access_token, system.now)
+        self._access_token: ProviderCache[str] = ProviderCache(self._fetch_access_token, system.now)
 
-    async def extend(self, claims: Claims, role: Role) -> Claims:
+    async def extend_claims(self, claims: Claims, role: Role) -> Claims:
         """Return the claims with the user's custom schemas and groups, as configured. Raises WebFailed."""
-        settings, user = self._settings, read_user(claims, role)
+        settings, user = self._settings, read_user_claim(claims, role)
         try:
             async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
                 if settings.fetch_user_info and settings.user_custom_schemas:

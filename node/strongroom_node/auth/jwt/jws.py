@@ -50,7 +50,7 @@ _READING: Final = _Registry()
 
 
 class SignedToken:
-    """An unverified JWT. `claims` returns its contents only after verifying the signature."""
+    """An unverified JWT. `verify_claims` returns its contents only after verifying the signature."""
 
     def __init__(self, text: str) -> None:
         """Parse the token. Raise BadRequest if it is malformed or too long."""
@@ -63,7 +63,7 @@ class SignedToken:
             raise BadRequest("error validating token: it is no signed token") from None
         self.key_id: str = key_id if isinstance(key_id, str) else ""
 
-    def claims(self, keys: Iterable[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
+    def verify_claims(self, keys: Iterable[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
         """Return the claims if one of the keys signed the token with one of the algorithms, else None."""
         names = [*algorithms, *_ED25519] if _ED25519.intersection(algorithms) else list(algorithms)
         registry = _Registry(algorithms=names, strict_check_header=False)
@@ -74,7 +74,7 @@ class SignedToken:
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
             raise BadRequest("error validating token: its claims are no JSON object") from None
 
-    def names_one_of(self, keys: Iterable[Key]) -> bool:
+    def has_known_key_id(self, keys: Iterable[Key]) -> bool:
         """Return whether the token's key ID matches one of these keys. If not, the keys may be outdated."""
         return bool(self.key_id) and any(key.kid in {None, self.key_id} for key in keys)
 
@@ -87,7 +87,7 @@ class SignedToken:
             return False
 
 
-def key_of_pem(text: str) -> Key:
+def load_pem_key(text: str) -> Key:
     """Load a signing key from a PEM public key or certificate. Raise ValueError if it is unsupported."""
     public = read_public_key(text)
     if isinstance(public, rsa.RSAPublicKey) and public.key_size >= RSA_BITS_MIN:
@@ -99,7 +99,7 @@ def key_of_pem(text: str) -> Key:
     raise ValueError("no key that signs tokens")
 
 
-def keys_of_set(document: object) -> tuple[Key, ...]:
+def parse_jwks(document: object) -> tuple[Key, ...]:
     """Return the signing keys of a JWK set (RFC 7517, section 5). Raise ValueError if the document is not one."""
     listed = document.get("keys") if isinstance(document, Mapping) else None
     if not isinstance(listed, list) or len(listed) > KEYS_MAX:

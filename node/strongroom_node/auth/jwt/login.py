@@ -1,7 +1,7 @@
 """JWT login and token renewal."""
 
 from strongroom_node.auth.jwt import claims
-from strongroom_node.auth.jwt.claims import Expected
+from strongroom_node.auth.jwt.claims import ExpectedClaims
 from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
@@ -13,8 +13,8 @@ from strongroom_node.sdk.response import Response
 
 async def login(engine: JWTEngine, request: Request) -> Response | None:
     """Verify the JWT's signature with the issuer's keys, then validate its claims against the role."""
-    issuer = engine.issuer()
-    name, role = engine.role_of_login(request)
+    issuer = engine.require_issuer()
+    name, role = engine.require_login_role(request)
     if role.role_type == "oidc":
         raise BadRequest("role with oidc role_type is not allowed")
     token = str(request.get("jwt", "")).strip()
@@ -22,19 +22,19 @@ async def login(engine: JWTEngine, request: Request) -> Response | None:
         raise BadRequest("missing token")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    found = await issuer.claims(token)
-    expected = Expected(issuer.config.bound_issuer, role.bound_subject, role.bound_audiences)
-    claims.check(found, expected, role, engine.system.now())
+    found = await issuer.verify_token(token)
+    expected = ExpectedClaims(issuer.config.bound_issuer, role.bound_subject, role.bound_audiences)
+    claims.validate_claims(found, expected, role, engine.system.now())
     access_token = request.get("distributed_claim_access_token", "").strip()
     extended = await issuer.extend_claims(found, role, access_token, is_callers_token=True)
     engine.require_unchanged(issuer, name, role)
-    return Response(login=claims.login(extended, name, role, issuer.config.provider))
+    return Response(login=claims.build_login(extended, name, role, issuer.config.provider))
 
 
 async def renew(engine: JWTEngine, request: Request) -> Response | None:
     """Renew a token with the role's current TTLs. Raise BadRequest if the role no longer exists."""
     token = request.auth
-    role = None if token is None else engine.role(token.meta.get("role", ""))
+    role = None if token is None else engine.get_role(token.meta.get("role", ""))
     if token is None or role is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
     return Response(login=Renewal(token=role.token))

@@ -12,10 +12,10 @@ from urllib.parse import urlencode
 import structlog
 
 from strongroom_node.auth.jwt import claims, state
-from strongroom_node.auth.jwt.claims import Claims, Expected
-from strongroom_node.auth.jwt.engine import Issuer, JWTEngine
+from strongroom_node.auth.jwt.claims import Claims, ExpectedClaims
+from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import Role
-from strongroom_node.auth.jwt.state import State
+from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Text
@@ -33,13 +33,13 @@ EXPIRED: Final = f"{FAILED} Expired or missing OAuth state."
 _log = structlog.get_logger("jwt")
 
 
-async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
+async def create_auth_url(engine: JWTEngine, request: Request) -> Response | None:
     """Return the authorization URL. If the role or redirect URI is not allowed, log that and return an empty URL."""
-    issuer = engine.issuer()
+    issuer = engine.require_issuer()
     config = issuer.config
     if not config.oidc_client_id:
         raise BadRequest("OIDC login is not configured for this mount")
-    name, role = engine.role_of_login(request)
+    name, role = engine.require_login_role(request)
     redirect_uri = str(request.get("redirect_uri", ""))
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
@@ -47,7 +47,9 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
         _log.warning("no oidc login for this role and redirect_uri", role=name, mount=engine.mount.path)
         return Response(data={"auth_url": ""})
     metadata = await issuer.metadata.get()
-    begun = state.begin(config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now())
+    begun = state.create_state(
+        config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now()
+    )
     asked = {
         "client_id": config.oidc_client_id,
         "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, begun).encode()).digest()),
@@ -56,7 +58,7 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
         "redirect_uri": redirect_uri,
         "response_type": " ".join(config.oidc_response_types) or "code",
         "scope": " ".join(dict.fromkeys(("openid", *role.oidc_scopes))),
-        "state": state.write(config.state_key, begun),
+        "state": state.encode_state(config.state_key, begun),
     }
     if role.max_age:
         asked["max_age"] = str(int(role.max_age))
@@ -66,12 +68,12 @@ async def auth_url(engine: JWTEngine, request: Request) -> Response | None:
     return Response(data={"auth_url": f"{metadata.authorization_endpoint}{joint}{urlencode(asked)}"})
 
 
-async def callback(engine: JWTEngine, request: Request) -> Response | None:
+async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
-    issuer = engine.issuer()
+    issuer = engine.require_issuer()
     begun, role = _resume_login(engine, issuer, request)
     given = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
-    mine = state.derive(issuer.config.state_key, "client", given)
+    mine = state.derive_secret(issuer.config.state_key, "client", given)
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
@@ -80,25 +82,25 @@ async def callback(engine: JWTEngine, request: Request) -> Response | None:
     engine.require_unchanged(issuer, begun.role, role)
     if role.verbose_oidc_logging:
         _log.debug("claims of an oidc login", role=begun.role, names=sorted(found))
-    login = claims.login(found, begun.role, role, issuer.config.provider)
+    login = claims.build_login(found, begun.role, role, issuer.config.provider)
     with engine.view.transaction() as tx:
-        if not state.finish(tx, begun):
+        if not state.mark_completed(tx, begun):
             raise BadRequest(EXPIRED)
     await tx.commit()
     return Response(login=login)
 
 
-def role_of_login(engine: JWTEngine, request: Request) -> str:
+def resolve_login_role(engine: JWTEngine, request: Request) -> str:
     """Return the name of a login's role: from the state in a callback, otherwise the requested or default role."""
     begun = None
     if text := str(request.get("state", "")):
-        begun = state.read(engine.issuer().config.state_key, text, engine.system.now())
-    return engine.asked_role(request) if begun is None else begun.role
+        begun = state.decode_state(engine.require_issuer().config.state_key, text, engine.system.now())
+    return engine.resolve_role_name(request) if begun is None else begun.role
 
 
-async def posted(engine: JWTEngine, request: Request) -> Response | None:
+async def handle_form_post(engine: JWTEngine, request: Request) -> Response | None:
     """Store an ID token that arrives by `form_post`, for the `callback` request that follows."""
-    issuer = engine.issuer()
+    issuer = engine.require_issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
     begun, role = _resume_login(engine, issuer, request)
@@ -106,21 +108,21 @@ async def posted(engine: JWTEngine, request: Request) -> Response | None:
     if token:
         await _verify_id_token(engine, issuer, begun, role, token)
         with engine.view.transaction() as tx:
-            if tx.get(begun.place) is None:
-                tx.put(begun.place, token.encode())
+            if tx.get(begun.storage_key) is None:
+                tx.put(begun.storage_key, token.encode())
         await tx.commit()
     return Response(raw=EncodedResponse(200, b"Go on in the program in which you log in.\n", "text/plain"))
 
 
-def _resume_login(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[State, Role]:
+def _resume_login(engine: JWTEngine, issuer: TokenIssuer, request: Request) -> tuple[OAuthState, Role]:
     """Return the state and role of the login that a request continues.
 
     Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.
     """
-    begun = state.read(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
-    if begun is None or engine.view.get(begun.place) == b"":
+    begun = state.decode_state(issuer.config.state_key, str(request.get("state", "")), engine.system.now())
+    if begun is None or engine.view.get(begun.storage_key) == b"":
         raise BadRequest(EXPIRED)
-    role = engine.role(begun.role)
+    role = engine.get_role(begun.role)
     if role is None or role.role_type != "oidc":
         raise BadRequest(f"{FAILED} Role could not be found")
     if not role.token.allows_address(request.remote_address):
@@ -128,16 +130,18 @@ def _resume_login(engine: JWTEngine, issuer: Issuer, request: Request) -> tuple[
     return begun, role
 
 
-async def _redeem_code(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, code: str) -> tuple[Claims, str]:
+async def _redeem_code(
+    engine: JWTEngine, issuer: TokenIssuer, begun: OAuthState, role: Role, code: str
+) -> tuple[Claims, str]:
     """Return the user's claims and access token for a code, or only claims for a posted ID token. Raises BadRequest."""
     if not code:
-        early = engine.view.get(begun.place)
+        early = engine.view.get(begun.storage_key)
         if not early:
             raise BadRequest(f"{FAILED} No code or id_token received.")
         return await _verify_id_token(engine, issuer, begun, role, early.decode()), ""
     metadata = await issuer.metadata.get()
     try:
-        answer = await issuer.provider.exchange(
+        answer = await issuer.provider.exchange_code(
             metadata, code, begun.redirect_uri, _derive_pkce_verifier(issuer, begun)
         )
     except WebFailed as error:
@@ -147,42 +151,44 @@ async def _redeem_code(engine: JWTEngine, issuer: Issuer, begun: State, role: Ro
     if not metadata.userinfo_endpoint or not access_token:
         return found, access_token
     try:
-        more = await issuer.provider.user(metadata, access_token)
+        more = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebFailed as error:
         _log.warning("the provider tells nothing more of the user", mount=engine.mount.path, reason=str(error))
         return found, access_token
     return ({**found, **more} if more.get("sub") == found.get("sub") else found), access_token  # section 5.3.2
 
 
-async def _verify_id_token(engine: JWTEngine, issuer: Issuer, begun: State, role: Role, token: str) -> dict[str, Any]:
+async def _verify_id_token(
+    engine: JWTEngine, issuer: TokenIssuer, begun: OAuthState, role: Role, token: str
+) -> dict[str, Any]:
     """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
         raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
-    found = await issuer.claims(token, ("RS256",))
+    found = await issuer.verify_token(token, ("RS256",))
     client, now = issuer.config.oidc_client_id, engine.system.now()
     metadata = await issuer.metadata.get()
-    claims.check(found, Expected(metadata.issuer, role.bound_subject, (client,)), role, now)
-    if role.bound_audiences and not set(role.bound_audiences) & set(claims.audiences_of(found)):
+    claims.validate_claims(found, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
+    if role.bound_audiences and not set(role.bound_audiences) & set(claims.read_audiences(found)):
         raise BadRequest(f"{UNVERIFIED} The audience is none of the role's.")
     if found.get("azp", client) != client:
         raise BadRequest(f"{UNVERIFIED} The token was made for another client.")
     if not hmac.compare_digest(str(found.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
-    claims.check_age(found, role, now)
+    claims.check_auth_age(found, role, now)
     return found
 
 
-def _derive_nonce(issuer: Issuer, begun: State) -> str:
-    return state.derive(issuer.config.state_key, "nonce", begun.id)
+def _derive_nonce(issuer: TokenIssuer, begun: OAuthState) -> str:
+    return state.derive_secret(issuer.config.state_key, "nonce", begun.id)
 
 
-def _derive_pkce_verifier(issuer: Issuer, begun: State) -> str:
-    return state.derive(issuer.config.state_key, "verifier", begun.id)
+def _derive_pkce_verifier(issuer: TokenIssuer, begun: OAuthState) -> str:
+    return state.derive_secret(issuer.config.state_key, "verifier", begun.id)
 
 
-async def sweep(engine: JWTEngine) -> None:
+async def run_periodic_cleanup(engine: JWTEngine) -> None:
     """Delete the records of logins whose state has expired and can no longer be replayed."""
-    await state.sweep(engine.view, engine.system.now())
+    await state.delete_expired_states(engine.view, engine.system.now())
 
 
 _STATE_FIELDS: Final[dict[str, Field]] = {
@@ -201,7 +207,7 @@ PATHS = (
             "redirect_uri": Text("Where the provider sends the browser back to; one of the role's."),
             "client_nonce": Text("A secret of the client, which must come back with the callback.", secret=True),
         },
-        update=auth_url,
+        update=create_auth_url,
         unauthenticated=True,
         where=Where.ANY,
         help="Get the address at which a user logs in.",
@@ -210,7 +216,7 @@ PATHS = (
     Path(
         "oidc/callback",
         fields={name: replace(field, query=True) for name, field in _STATE_FIELDS.items()},
-        read=callback,
+        read=handle_callback,
         unauthenticated=True,
         where=Where.ACTIVE,
         side_effects=True,
@@ -219,7 +225,7 @@ PATHS = (
     Path(
         "oidc/callback",
         fields=_STATE_FIELDS,
-        update=posted,
+        update=handle_form_post,
         unauthenticated=True,
         where=Where.ACTIVE,
         side_effects=True,

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from joserfc.jwk import Key
 
-from strongroom_node.auth.jwt.jws import keys_of_set
+from strongroom_node.auth.jwt.jws import parse_jwks
 from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
 
@@ -20,7 +20,7 @@ _ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
 T = TypeVar("T")
 
 
-class Metadata(msgspec.Struct, frozen=True, kw_only=True):
+class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
     """The required subset of a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
 
     issuer: str
@@ -31,7 +31,7 @@ class Metadata(msgspec.Struct, frozen=True, kw_only=True):
     token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
 
 
-class Provider:
+class ProviderClient:
     """A client for the provider of one configuration. Every method may raise WebFailed.
 
     URLs from the discovery document pass the SSRF check of `sdk.web`: they must have the document's origin, or be
@@ -46,11 +46,11 @@ class Provider:
         is_asked = not config.jwt_validation_pubkeys
         self.tls: ssl.SSLContext | None = create_tls_context(authority) if authority and is_asked else None
 
-    async def metadata(self) -> Metadata:
+    async def fetch_discovery_document(self) -> DiscoveryDocument:
         """Fetch the discovery document, and check that its issuer is the configured one."""
         found = await self._fetch_json("GET", self._document)
         try:
-            metadata = msgspec.convert(found, Metadata)
+            metadata = msgspec.convert(found, DiscoveryDocument)
         except msgspec.ValidationError:
             raise WebFailed("the answer is no provider's document") from None
         if metadata.issuer.rstrip("/") != self._config.oidc_discovery_url.rstrip("/"):
@@ -61,15 +61,17 @@ class Provider:
             raise WebFailed("the provider names no address at which users log in")
         return metadata
 
-    async def keys(self) -> tuple[Key, ...]:
+    async def fetch_keys(self) -> tuple[Key, ...]:
         """Fetch the provider's current signing keys."""
-        url = self._config.jwks_url or (await self.metadata()).jwks_uri
+        url = self._config.jwks_url or (await self.fetch_discovery_document()).jwks_uri
         try:
-            return keys_of_set(await self._fetch_json("GET", url))
+            return parse_jwks(await self._fetch_json("GET", url))
         except ValueError:
             raise WebFailed("the answer is no set of keys") from None
 
-    async def exchange(self, metadata: Metadata, code: str, redirect_uri: str, verifier: str) -> dict[str, Any]:
+    async def exchange_code(
+        self, metadata: DiscoveryDocument, code: str, redirect_uri: str, verifier: str
+    ) -> dict[str, Any]:
         """Exchange an authorization code for tokens (RFC 6749, section 4.1.3, with PKCE from RFC 7636)."""
         config = self._config
         form = {
@@ -87,7 +89,7 @@ class Provider:
         found = await self._fetch_json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
         return found if isinstance(found, dict) else {}
 
-    async def user(self, metadata: Metadata, access_token: str) -> dict[str, Any]:
+    async def fetch_userinfo(self, metadata: DiscoveryDocument, access_token: str) -> dict[str, Any]:
         """Fetch the user's claims from the UserInfo endpoint."""
         found = await self._fetch_json("GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"})
         return found if isinstance(found, dict) else {}

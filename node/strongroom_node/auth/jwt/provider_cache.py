@@ -7,17 +7,17 @@ from typing import Final, Generic, TypeVar
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebFailed
 
-FRESH_SECONDS: Final = 600.0
+CACHE_TTL_SECONDS: Final = 600.0
 """Cache TTL, which bounds how long a withdrawn key is trusted while the provider is reachable."""
-KEPT_SECONDS: Final = 3600.0
+STALE_SECONDS_MAX: Final = 3600.0
 """Maximum age of a cached response that is still used while the provider is unreachable."""
-PAUSE_SECONDS: Final = 5.0
+REFRESH_INTERVAL_SECONDS_MIN: Final = 5.0
 """Minimum interval between requests. Tokens with forged key IDs cause at most twelve requests a minute."""
 
 T = TypeVar("T")
 
 
-class Remembered(Generic[T]):
+class ProviderCache(Generic[T]):
     """One cached provider response. `ask` fetches it and may raise WebFailed; `now` returns Unix seconds."""
 
     def __init__(self, ask: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
@@ -25,7 +25,7 @@ class Remembered(Generic[T]):
         self._ask = ask
         self._now = now
         self._known: T | None = None
-        self._known_at = self._asked_at = -KEPT_SECONDS
+        self._known_at = self._asked_at = -STALE_SECONDS_MAX
         self._failure = ""
         self._asking = asyncio.Lock()
 
@@ -42,11 +42,11 @@ class Remembered(Generic[T]):
         """
         known = self._get_usable_response()
         lacks = known is None or not is_enough(known)
-        is_old = self._now() - self._known_at >= FRESH_SECONDS
+        is_old = self._now() - self._known_at >= CACHE_TTL_SECONDS
         if lacks or (is_old and not self._asking.locked()):
             async with self._asking:  # waiters reuse the first caller's result
-                if abs(self._now() - self._asked_at) >= PAUSE_SECONDS:
-                    await self._renew()
+                if abs(self._now() - self._asked_at) >= REFRESH_INTERVAL_SECONDS_MIN:
+                    await self._refresh()
         known = self._get_usable_response()
         if known is None:
             raise UpstreamFailed(f"the provider cannot be asked: {self._failure}")
@@ -54,9 +54,9 @@ class Remembered(Generic[T]):
 
     def _get_usable_response(self) -> T | None:
         """Return the latest response, or None if it is too old to use."""
-        return self._known if self._now() - self._known_at < KEPT_SECONDS else None
+        return self._known if self._now() - self._known_at < STALE_SECONDS_MAX else None
 
-    async def _renew(self) -> None:
+    async def _refresh(self) -> None:
         try:
             self._known, self._known_at = await self._ask(), self._now()
         except WebFailed as error:

@@ -16,18 +16,18 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-LOGIN_SECONDS_MAX: Final = 600
+STATE_TTL_SECONDS: Final = 600
 """Same value as in Vault; long enough to enter a password, find a phone and pass MFA."""
 STATES: Final = "state/"
 """`state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`: empty once completed, else the posted ID token."""
 CHARACTERS_MAX: Final = 8192
-PAGE: Final = 256
+PAGE_SIZE: Final = 256
 
 _ID_BYTES: Final = 16
 _MAC_BYTES: Final = 32
 
 
-class State(msgspec.Struct, frozen=True, array_like=True):
+class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     """A login in progress. `client_nonce` is a hash, or empty if the client sent none."""
 
     id: bytes
@@ -37,24 +37,24 @@ class State(msgspec.Struct, frozen=True, array_like=True):
     client_nonce: str
 
     @property
-    def place(self) -> str:
+    def storage_key(self) -> str:
         """Return the storage key that marks this login as completed."""
         return f"{STATES}{self.expires:016x}/{self.id.hex()}"
 
 
-def begin(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float) -> State:
+def create_state(key: bytes, role: str, redirect_uri: str, client_nonce: str, now: float) -> OAuthState:
     """Create the state for a new login."""
-    bound = derive(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
-    return State(random_bytes(_ID_BYTES), int(now) + LOGIN_SECONDS_MAX, role, redirect_uri, bound)
+    bound = derive_secret(key, "client", client_nonce.encode("utf-8", "surrogatepass")) if client_nonce else ""
+    return OAuthState(random_bytes(_ID_BYTES), int(now) + STATE_TTL_SECONDS, role, redirect_uri, bound)
 
 
-def write(key: bytes, state: State) -> str:
+def encode_state(key: bytes, state: OAuthState) -> str:
     """Encode and authenticate a state for the OAuth `state` parameter."""
     packed = msgspec.msgpack.encode(state)
     return encode_base64url(_compute_mac(key, b"state", packed) + packed)
 
 
-def read(key: bytes, text: str, now: float) -> State | None:
+def decode_state(key: bytes, text: str, now: float) -> OAuthState | None:
     """Decode a state parameter. Return None unless it is authentic and unexpired."""
     if len(text) > CHARACTERS_MAX:
         return None
@@ -65,11 +65,11 @@ def read(key: bytes, text: str, now: float) -> State | None:
     mac, packed = raw[:_MAC_BYTES], raw[_MAC_BYTES:]
     if not hmac.compare_digest(mac, _compute_mac(key, b"state", packed)):
         return None
-    state = msgspec.msgpack.decode(packed, type=State)
+    state = msgspec.msgpack.decode(packed, type=OAuthState)
     return state if now < state.expires else None
 
 
-def derive(key: bytes, purpose: str, value: bytes) -> str:
+def derive_secret(key: bytes, purpose: str, value: bytes) -> str:
     """Derive a secret from the state key: a login's nonce, its PKCE verifier or its client nonce hash."""
     return encode_base64url(_compute_mac(key, purpose.encode(), value))
 
@@ -78,17 +78,17 @@ def _compute_mac(key: bytes, purpose: bytes, value: bytes) -> bytes:
     return blake2b(purpose + b"\0" + value, key=key, digest_size=_MAC_BYTES).digest()
 
 
-def finish(tx: Transaction, state: State) -> bool:
+def mark_completed(tx: Transaction, state: OAuthState) -> bool:
     """Mark a login as completed. Return False if it already was."""
-    if tx.get(state.place) == b"":
+    if tx.get(state.storage_key) == b"":
         return False
-    tx.put(state.place, b"")
+    tx.put(state.storage_key, b"")
     return True
 
 
-async def sweep(view: StorageView, now: float) -> None:
+async def delete_expired_states(view: StorageView, now: float) -> None:
     """Delete the records of logins whose state has expired. An expired state is rejected without them."""
-    while places := [place for place in view.walk(STATES, limit=PAGE) if int(place.partition("/")[0], 16) <= now]:
+    while places := [place for place in view.walk(STATES, limit=PAGE_SIZE) if int(place.partition("/")[0], 16) <= now]:
         with view.transaction() as tx:
             for place in places:
                 tx.delete(STATES + place)

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
-    role_of_login=login.role_of_login,
+    role_of_login=login.resolve_login_role,
     renew_login=login.renew,
     help="The cluster's TokenReview API says whether a token is good; roles say which accounts get which policies.",
 )

@@ -27,7 +27,7 @@ ISSUER_DEFAULT: Final = "kubernetes/serviceaccount"
 """The issuer of legacy tokens stored in Secrets, and of all tokens before Kubernetes 1.21."""
 ALGORITHMS: Final = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"]
 
-_OLD: Final = "kubernetes.io/serviceaccount"
+_LEGACY_PREFIX: Final = "kubernetes.io/serviceaccount"
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")  # RFC 1123, as Kubernetes requires for names
 _UID: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
@@ -55,14 +55,14 @@ class _Claims(msgspec.Struct, frozen=True):
     nbf: float | None = None
     iat: float | None = None
     projected: _Projected | None = msgspec.field(name="kubernetes.io", default=None)
-    old_namespace: str = msgspec.field(name=f"{_OLD}/namespace", default="")
-    old_name: str = msgspec.field(name=f"{_OLD}/service-account.name", default="")
-    old_uid: str = msgspec.field(name=f"{_OLD}/service-account.uid", default="")
-    old_secret: str = msgspec.field(name=f"{_OLD}/secret.name", default="")
+    old_namespace: str = msgspec.field(name=f"{_LEGACY_PREFIX}/namespace", default="")
+    old_name: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.name", default="")
+    old_uid: str = msgspec.field(name=f"{_LEGACY_PREFIX}/service-account.uid", default="")
+    old_secret: str = msgspec.field(name=f"{_LEGACY_PREFIX}/secret.name", default="")
 
 
 @dataclass(frozen=True, slots=True)
-class Account:
+class ServiceAccount:
     """A service account, with the audiences of its token."""
 
     namespace: str
@@ -72,7 +72,7 @@ class Account:
     audiences: tuple[str, ...] = ()
 
 
-def read_account(token: str, role: Role, config: Config, now: float) -> Account:
+def validate_token(token: str, role: Role, config: Config, now: float) -> ServiceAccount:
     """Return the token's service account. Raise PermissionDenied if the token fails a local check.
 
     Without `pem_keys` the signature is not verified, so the account is authenticated only after the TokenReview.
@@ -97,7 +97,7 @@ def read_account(token: str, role: Role, config: Config, now: float) -> Account:
     return account
 
 
-def read_again(token: str, now: float) -> Account | None:
+def revalidate_token(token: str, now: float) -> ServiceAccount | None:
     """Return the account of a token that was valid at login, or None if the token has expired or is about to."""
     claims = _read_claims(token)
     if claims.exp is not None and now + LEEWAY_SECONDS >= claims.exp:
@@ -118,12 +118,12 @@ def _read_claims(token: str) -> _Claims:
     return claims
 
 
-def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> Account:
+def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAccount:
     """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
-    account = Account(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
+    account = ServiceAccount(claims.old_namespace, claims.old_name, claims.old_uid, claims.old_secret, audiences)
     if claims.projected is not None:
         named = claims.projected.serviceaccount
-        account = Account(claims.projected.namespace, named.name, named.uid, audiences=audiences)
+        account = ServiceAccount(claims.projected.namespace, named.name, named.uid, audiences=audiences)
     if not (_NAME.fullmatch(account.namespace) and _NAME.fullmatch(account.name) and _UID.fullmatch(account.uid)):
         raise PermissionDenied
     return account
@@ -133,7 +133,7 @@ def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
     """Return whether one of the keys verifies the signature. A key of the wrong type counts as a mismatch."""
     for pem in pem_keys:
         try:
-            jws.deserialize_compact(token, read_key(pem), algorithms=ALGORITHMS)
+            jws.deserialize_compact(token, load_public_key(pem), algorithms=ALGORITHMS)
         except (JoseError, ValueError):
             continue
         return True
@@ -141,7 +141,7 @@ def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
 
 
 @lru_cache(maxsize=64)
-def read_key(pem: str) -> RSAKey | ECKey:
+def load_public_key(pem: str) -> RSAKey | ECKey:
     """Load the RSA or ECDSA key from a PEM public key or certificate. Raise ValueError for anything else."""
     key = read_public_key(pem)
     text = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)

@@ -8,24 +8,24 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from strongroom_node.auth.kubernetes.account import Account
-from strongroom_node.auth.kubernetes.config import base_of
+from strongroom_node.auth.kubernetes.account import ServiceAccount
+from strongroom_node.auth.kubernetes.config import build_base_url
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 
 T = TypeVar("T")
-POD_FOLDER: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """Where Kubernetes mounts a pod's own token, which it rotates before expiry, and the API's CA certificates."""
 _CALLER: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
-trusting = lru_cache(maxsize=32)(web.create_tls_context)
+get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
 """Cached because loading the system's CA certificates takes about 20 ms."""
 
 
 @dataclass(frozen=True, slots=True)
-class Cluster:
+class KubernetesClient:
     """The API at `base`. `bearer_source` says whose token `bearer` is, for error messages."""
 
     base: str
@@ -60,25 +60,25 @@ class Cluster:
             raise UpstreamFailed(f"the Kubernetes API does not answer: {error}") from error
 
 
-def connect(config: Config, caller: str) -> Cluster:
+def connect(config: Config, caller: str) -> KubernetesClient:
     """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them."""
     bearer, ca_cert = config.reviewer.strip(), config.ca_cert
     if config.is_local_allowed:
         bearer = bearer or _read_pod_file("token")
         ca_cert = ca_cert or _read_pod_file("ca.crt")
-    base, tls = base_of(config.host), None
+    base, tls = build_base_url(config.host), None
     if base.startswith("https:"):
         try:
-            tls = trusting(ca_cert)
+            tls = get_tls_context(ca_cert)
         except ValueError as error:
             raise UpstreamFailed("kubernetes_ca_cert holds no certificate") from error
     source = "token_reviewer_jwt" if config.reviewer.strip() else "the service account of this node's pod"
-    return Cluster(base, bearer or caller, source if bearer else _CALLER, tls)
+    return KubernetesClient(base, bearer or caller, source if bearer else _CALLER, tls)
 
 
 def _read_pod_file(name: str) -> str:
     try:
-        return (POD_FOLDER / name).read_text().strip()
+        return (POD_DIRECTORY / name).read_text().strip()
     except OSError:
         return ""
 
@@ -98,7 +98,7 @@ class _Review(msgspec.Struct):
     status: _Status
 
 
-async def review(cluster: Cluster, token: str, account: Account, audience: str) -> None:
+async def review_token(cluster: KubernetesClient, token: str, account: ServiceAccount, audience: str) -> None:
     """Verify with a TokenReview that the token is valid and belongs to the account. Raise PermissionDenied if not.
 
     The returned audiences are checked too: an API server without audience support returns none, and would accept tokens
@@ -126,27 +126,27 @@ class _Metadata(msgspec.Struct):
     uid: str = ""
 
 
-class _Described(msgspec.Struct):
+class _Resource(msgspec.Struct):
     metadata: _Metadata
 
 
-async def namespace_labels(cluster: Cluster, namespace: str) -> dict[str, str]:
+async def fetch_namespace_labels(cluster: KubernetesClient, namespace: str) -> dict[str, str]:
     """Return the labels of a namespace. The caller must have validated its name."""
     body = await cluster.call("GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
-    return _decode_response(body, _Described).metadata.labels
+    return _decode_response(body, _Resource).metadata.labels
 
 
-async def fetch_alias_metadata(cluster: Cluster, account: Account) -> dict[str, str]:
+async def fetch_alias_metadata(cluster: KubernetesClient, account: ServiceAccount) -> dict[str, str]:
     """Return the account's annotations that are meant for its alias, without their prefix."""
     path = f"/api/v1/namespaces/{account.namespace}/serviceaccounts/{account.name}"
-    metadata = _decode_response(await cluster.call("GET", path, "`get` on serviceaccounts"), _Described).metadata
+    metadata = _decode_response(await cluster.call("GET", path, "`get` on serviceaccounts"), _Resource).metadata
     if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
         raise PermissionDenied
     annotations = metadata.annotations.items()
     return {key.removeprefix(_ALIAS_PREFIX): value for key, value in annotations if key.startswith(_ALIAS_PREFIX)}
 
 
-async def has_account(cluster: Cluster, namespace: str, name: str, uid: str) -> bool | None:
+async def has_account(cluster: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:
     """Return whether the account exists with this UID, or None if the API denies access to service accounts.
 
     The caller must have validated the names.
@@ -158,7 +158,7 @@ async def has_account(cluster: Cluster, namespace: str, name: str, uid: str) -> 
         return False
     if answer.status != 200:
         raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
-    return _decode_response(answer.body, _Described).metadata.uid == uid
+    return _decode_response(answer.body, _Resource).metadata.uid == uid
 
 
 def _decode_response(body: bytes, kind: type[T]) -> T:

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.auth.kubernetes.account import read_key
+from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.auth.kubernetes.engine import CONFIG, Config
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest
@@ -32,12 +32,12 @@ def _build_config(_before: Config | None, request: Request) -> Config:
     host, pem_keys = request.get("kubernetes_host", ""), request.get("pem_keys", [])
     if not host:
         raise BadRequest("no host provided")
-    base_of(host)
+    build_base_url(host)
     if len(pem_keys) > PEM_KEYS_MAX:
         raise BadRequest(f"more than {PEM_KEYS_MAX} pem_keys")
     for pem in pem_keys:
         try:
-            read_key(pem)
+            load_public_key(pem)
         except ValueError as error:
             raise BadRequest("data does not contain any valid public keys") from error
     return Config(
@@ -52,7 +52,7 @@ def _build_config(_before: Config | None, request: Request) -> Config:
     )
 
 
-def base_of(host: str) -> str:
+def build_base_url(host: str) -> str:
     """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
     try:
         return web.parse_base_url(host if "://" in host else f"https://{host}")

@@ -47,10 +47,10 @@ ROLES: Final = Records("role/", Role)
 class KubernetesEngine(Engine):
     """A kubernetes mount: its configuration, and roles at `role/<name>`."""
 
-    def config(self) -> Config | None:
+    def get_config(self) -> Config | None:
         """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
-    def role(self, name: str) -> Role | None:
+    def get_role(self, name: str) -> Role | None:
         """Return a role by its case-insensitive name, or None."""
         return ROLES.get(self.view, name.lower())

@@ -6,14 +6,14 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.auth.kubernetes.account import Account, read_account, read_again
+from strongroom_node.auth.kubernetes.account import ServiceAccount, revalidate_token, validate_token
 from strongroom_node.auth.kubernetes.cluster import (
-    Cluster,
+    KubernetesClient,
     connect,
     fetch_alias_metadata,
+    fetch_namespace_labels,
     has_account,
-    namespace_labels,
-    review,
+    review_token,
 )
 from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
 from strongroom_node.auth.kubernetes.selector import parse_selector
@@ -34,25 +34,25 @@ _log = structlog.get_logger("kubernetes")
 async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     """Validate the token locally, then with a TokenReview, so that the cheap checks reject first."""
     name, token = _require_field(request, "role"), _require_field(request, "jwt").strip()
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f'invalid role name "{name[:64]}"')
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    config = engine.config()
+    config = engine.get_config()
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
-    account = read_account(token, role, config, engine.system.now())
+    account = validate_token(token, role, config, engine.system.now())
     cluster = connect(config, token)
-    await review(cluster, token, account, role.audience)
+    await review_token(cluster, token, account, role.audience)
     if not await _is_namespace_allowed(cluster, account, role):
         raise PermissionDenied("namespace not authorized")
     annotations = await fetch_alias_metadata(cluster, account) if config.uses_annotations else {}
-    require_unchanged((role, config), (engine.role(name), engine.config()))
+    require_unchanged((role, config), (engine.get_role(name), engine.get_config()))
     return Response(login=_build_login(name, role, account, token, annotations))
 
 
-def role_of_login(_engine: KubernetesEngine, request: Request) -> str:
+def resolve_login_role(_engine: KubernetesEngine, request: Request) -> str:
     """Return the name of the requested role."""
     return str(request.get("role", "")).lower()
 
@@ -64,14 +64,14 @@ def _require_field(request: Request, name: str) -> str:
     return value
 
 
-async def _is_namespace_allowed(cluster: Cluster, account: Account, role: Role) -> bool:
+async def _is_namespace_allowed(cluster: KubernetesClient, account: ServiceAccount, role: Role) -> bool:
     """Return whether the role allows the account's namespace, by name or by label selector."""
     if matches_any(account.namespace, role.namespaces):
         return True
-    return parse_selector(role.namespace_selector).fits(await namespace_labels(cluster, account.namespace))
+    return parse_selector(role.namespace_selector).matches(await fetch_namespace_labels(cluster, account.namespace))
 
 
-def _build_login(role_name: str, role: Role, account: Account, token: str, annotations: dict[str, str]) -> Login:
+def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str, annotations: dict[str, str]) -> Login:
     metadata = {
         "service_account_uid": account.uid,
         "service_account_name": account.name,
@@ -97,10 +97,10 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     An outage of the API server must not expire the tokens and leases of running pods.
     Raises BadRequest if the role is gone, PermissionDenied if the account is.
     """
-    role = engine.role(str(request.secret_data.get("role", "")))
+    role = engine.get_role(str(request.secret_data.get("role", "")))
     if role is None or request.auth is None:
         raise BadRequest("failed to renew entry: the role does not exist any more")
-    config = engine.config()
+    config = engine.get_config()
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
     token = str(request.secret_data.get(_TOKEN, ""))
@@ -113,14 +113,16 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     return Response(login=Renewal(token=role.token))
 
 
-async def _verify_account(cluster: Cluster, meta: Mapping[str, str], role: Role, token: str, now: float) -> None:
+async def _verify_account(
+    cluster: KubernetesClient, meta: Mapping[str, str], role: Role, token: str, now: float
+) -> None:
     """Raise PermissionDenied if the cluster shows that the account of a login is gone."""
     namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
     exists = await has_account(cluster, namespace, name, uid)
     if exists is False:
         raise PermissionDenied("the service account does not exist any more")
-    if exists is None and token and (account := read_again(token, now)) is not None:
-        await review(cluster, token, account, role.audience)
+    if exists is None and token and (account := revalidate_token(token, now)) is not None:
+        await review_token(cluster, token, account, role.audience)
 
 
 PATHS = (

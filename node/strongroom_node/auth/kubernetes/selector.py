@@ -18,7 +18,7 @@ _NEVER_IN_LABELS: Final = frozenset("&*!")
 _OF_SETS: Final = frozenset({"In", "NotIn"})  # codespell:ignore notin
 
 
-class Requirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class LabelRequirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One element of `matchExpressions`."""
 
     key: str
@@ -30,7 +30,7 @@ class Requirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if bool(self.values) != (self.operator in _OF_SETS):
             raise ValueError(f"values do not fit the operator {self.operator}")
 
-    def fits(self, labels: Mapping[str, str]) -> bool:
+    def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the labels meet the requirement. A missing label is not in any set of values."""
         value = labels.get(self.key)
         if self.operator in _OF_SETS:
@@ -38,23 +38,23 @@ class Requirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return (value is not None) == (self.operator == "Exists")
 
 
-class Selector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
+class LabelSelector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
     """A label selector. All its conditions must match, so an empty selector matches everything."""
 
     match_labels: dict[str, str] = {}
-    match_expressions: tuple[Requirement, ...] = ()
+    match_expressions: tuple[LabelRequirement, ...] = ()
 
-    def fits(self, labels: Mapping[str, str]) -> bool:
+    def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels matches the selector."""
         same = all(labels.get(key) == value for key, value in self.match_labels.items())
-        return same and all(requirement.fits(labels) for requirement in self.match_expressions)
+        return same and all(requirement.matches(labels) for requirement in self.match_expressions)
 
 
-def parse_selector(text: str) -> Selector:
+def parse_selector(text: str) -> LabelSelector:
     """Parse a selector in JSON or YAML. Raise ValueError if it is invalid."""
     if len(text) > SELECTOR_CHARACTERS_MAX or _NEVER_IN_LABELS.intersection(text):
         raise ValueError("no label selector")
     try:
-        return msgspec.convert(yaml.safe_load(text), Selector)
+        return msgspec.convert(yaml.safe_load(text), LabelSelector)
     except (yaml.YAMLError, RecursionError) as error:
         raise ValueError("neither JSON nor YAML") from error

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *rotation.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
-    alias_of_login=login.alias_of_login,
+    alias_of_login=login.resolve_login_alias,
     renew_login=login.renew,
     help="The directory checks passwords and knows the groups; policies are given to groups and people here.",
 )

@@ -28,7 +28,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     return {**config.settings.describe(), **own, **NO_SCHEDULED_ROTATION, **config.token.describe()}
 
 
-def _changed(before: Config | None, request: Request) -> Config:
+def _update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     config = apply_request_fields(
@@ -50,7 +50,7 @@ def _changed(before: Config | None, request: Request) -> Config:
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
-    config = await CONFIG.change(engine, request, _changed)
+    config = await CONFIG.change(engine, request, _update_config)
     fault = check_group_filter(config.settings)
     return build_empty_response(fault) if fault else None
 

@@ -30,21 +30,21 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Config {self.settings}>"
 
 
-class Mapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class PolicyMapping(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The locally assigned policies of a user or group. Only users have groups."""
 
     policies: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
 
 
-def mapping_key(name: str) -> str:
+def build_mapping_key(name: str) -> str:
     """Encode a name as one segment of a storage key. `unquote` reverses the encoding."""
     return quote(name, safe="", errors="replace").replace(".", "%2E")
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-USERS: Final = Records("user/", Mapping, key=mapping_key, name_of=unquote)
-GROUPS: Final = Records("group/", Mapping, key=mapping_key, name_of=unquote)
+USERS: Final = Records("user/", PolicyMapping, key=build_mapping_key, name_of=unquote)
+GROUPS: Final = Records("group/", PolicyMapping, key=build_mapping_key, name_of=unquote)
 _UNSET: Final = Config()
 
 
@@ -56,13 +56,13 @@ class LDAPEngine(Engine):
         self.is_rotating = False
         self._directory: Directory | None = None
 
-    def config(self) -> Config:
+    def get_config(self) -> Config:
         """Return the mount's configuration."""
         return CONFIG.get(self.view) or _UNSET
 
-    def directory(self) -> Directory:
+    def get_directory_client(self) -> Directory:
         """Return the directory client for the current settings."""
-        settings = self.config().settings
+        settings = self.get_config().settings
         if self._directory is None or self._directory.settings != settings:
             if self._directory is not None:
                 self._directory.close()
@@ -74,21 +74,21 @@ class LDAPEngine(Engine):
         if self._directory is not None:
             self._directory.close()
 
-    def mappings(self, records: Records[Mapping], name: str) -> dict[str, Mapping]:
+    def find_mappings(self, records: Records[PolicyMapping], name: str) -> dict[str, PolicyMapping]:
         """Return the mappings of a user or group by storage key. The name may be any that a directory allows."""
-        key = mapping_key(name)
+        key = build_mapping_key(name)
         keys = records.keys(self, self.view, key) if len(key) <= _KEY_CHARACTERS_MAX else []
         return {records.folder + each: found for each in keys if (found := records.get(self.view, each)) is not None}
 
-    def mapping(self, records: Records[Mapping], name: str) -> Mapping | None:
+    def get_mapping(self, records: Records[PolicyMapping], name: str) -> PolicyMapping | None:
         """Return the mapping that reads and writes of this name refer to, or None."""
-        return next(iter(self.mappings(records, name).values()), None)
+        return next(iter(self.find_mappings(records, name).values()), None)
 
     @property
-    def tells_case(self) -> bool:
+    def is_case_sensitive(self) -> bool:
         """Return whether user and group names are case-sensitive."""
-        return self.config().settings.case_sensitive_names
+        return self.get_config().settings.case_sensitive_names
 
-    def spelled(self, name: str) -> str:
+    def normalize_name(self, name: str) -> str:
         """Return a user or group name as it is stored: in lowercase, unless names are case-sensitive."""
-        return name if self.tells_case else name.lower()
+        return name if self.is_case_sensitive else name.lower()

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, Mapping
-from strongroom_node.auth.ldap.lookup import BIND_FAILED, Person, authenticate, may_be
+from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
+from strongroom_node.auth.ldap.lookup import BIND_FAILED, DirectoryUser, authenticate, is_valid_username
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
@@ -24,7 +24,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     if not password:
         raise BadRequest("password cannot be of zero length when passwordless binds are being denied")
     person = await _authenticate(engine, username, password)
-    config = engine.config()  # reread, because it may have changed during the directory requests
+    config = engine.get_config()  # reread, because it may have changed during the directory requests
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     groups, mapped = _resolve_groups_and_mappings(engine, username, person)
@@ -61,14 +61,14 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the token does not come from a login here")
     person = await _authenticate(engine, username, password)
     groups, mapped = _resolve_groups_and_mappings(engine, username, person)
-    params = engine.config().token.adding(_collect_policies(mapped))
+    params = engine.get_config().token.adding(_collect_policies(mapped))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=groups, token=params))
 
 
 def _resolve_groups_and_mappings(
-    engine: LDAPEngine, username: str, person: Person
-) -> tuple[list[str], dict[str, Mapping]]:
+    engine: LDAPEngine, username: str, person: DirectoryUser
+) -> tuple[list[str], dict[str, PolicyMapping]]:
     """Return a user's directory and local groups, and the local mappings of the user and the groups by storage key."""
     users = _find_mappings(engine, USERS, (username, *person.spellings))
     local_groups = (name for mapping in users.values() for name in mapping.groups)
@@ -76,27 +76,33 @@ def _resolve_groups_and_mappings(
     return groups, users | _find_mappings(engine, GROUPS, groups)
 
 
-def _find_mappings(engine: LDAPEngine, records: Records[Mapping], names: Sequence[str]) -> dict[str, Mapping]:
-    return {key: mapping for name in names for key, mapping in engine.mappings(records, engine.spelled(name)).items()}
+def _find_mappings(
+    engine: LDAPEngine, records: Records[PolicyMapping], names: Sequence[str]
+) -> dict[str, PolicyMapping]:
+    return {
+        key: mapping
+        for name in names
+        for key, mapping in engine.find_mappings(records, engine.normalize_name(name)).items()
+    }
 
 
-def _collect_policies(mapped: dict[str, Mapping]) -> list[str]:
+def _collect_policies(mapped: dict[str, PolicyMapping]) -> list[str]:
     return sorted({policy for mapping in mapped.values() for policy in mapping.policies})
 
 
-def alias_of_login(request: Request) -> str:
+def resolve_login_alias(request: Request) -> str:
     """Return the username, by which user lockout counts failures. Return "" if it is invalid or too long."""
     username = str(request.fields.get("username", ""))
     return username.lower() if is_plain(username) else ""
 
 
-async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Person:
+async def _authenticate(engine: LDAPEngine, username: str, password: str) -> DirectoryUser:
     """Return the authenticated user. Raise CredentialsInvalid, or BadRequest if the directory request fails."""
-    config = engine.config()
+    config = engine.get_config()
     person = None
-    if may_be(username, config.settings):
+    if is_valid_username(username, config.settings):
         try:
-            person = await engine.directory().run(
+            person = await engine.get_directory_client().run(
                 lambda connection: authenticate(connection, config, username, password)
             )
         except DirectoryFailed as error:

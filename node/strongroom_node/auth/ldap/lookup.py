@@ -39,7 +39,7 @@ _log = structlog.get_logger("ldap")
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
+class DirectoryUser:
     """An authenticated user: a name that is unique in the directory, and the user's groups.
 
     `former_names` are alias names that the user may have had earlier, which may not have been unique. `spellings` are
@@ -52,12 +52,12 @@ class Person:
     spellings: tuple[str, ...] = ()
 
 
-def may_be(username: str, settings: Settings) -> bool:
+def is_valid_username(username: str, settings: Settings) -> bool:
     """Return whether a username is safe to look up in the directory."""
     return is_plain(username) and (not settings.upndomain or _NOT_IN_UPN.isdisjoint(username))
 
 
-async def authenticate(connection: Connection, config: Config, username: str, password: str) -> Person | None:
+async def authenticate(connection: Connection, config: Config, username: str, password: str) -> DirectoryUser | None:
     """Authenticate a user. Return None for a wrong name or password, after the same number of requests for either.
 
     Raises BadRequest if the directory rejects the configured settings, or DirectoryFailed.
@@ -66,7 +66,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     is_searched = settings.discoverdn or _has_bind_account(settings)
     found = None
     if is_searched:
-        await become_searcher(connection, config)
+        await bind_search_account(connection, config)
         found = await _find_user(connection, settings, username)
     dn = _build_bind_name(settings, username) if found is None else found.dn
     try:
@@ -80,7 +80,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     if is_searched and found is None and not may_be_hidden:
         return None  # the bind only served to equalize timing
     if _has_bind_account(settings):
-        await become_searcher(connection, config)
+        await bind_search_account(connection, config)
     elif found is None and settings.username_as_alias and not settings.upndomain:
         found = Entry(dn, {})  # needs no search permission
     found = found or await _find_user(connection, settings, username)
@@ -93,7 +93,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     spellings = () if is_spelling_known else await _list_folded_spellings(connection, settings, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
-    return Person(name, await _list_groups(connection, settings, found.dn, username), former_names, spellings)
+    return DirectoryUser(name, await _list_groups(connection, settings, found.dn, username), former_names, spellings)
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
@@ -129,7 +129,7 @@ def _build_bind_name(settings: Settings, username: str) -> str:
     return f"{settings.userattr}={filters.escape(username)},{settings.userdn}"
 
 
-async def become_searcher(connection: Connection, config: Config) -> str:
+async def bind_search_account(connection: Connection, config: Config) -> str:
     """Bind as the search account, or anonymously if there is none. Return the password that was accepted.
 
     During a rotation, either the old or the new password may be valid. Raises BadRequest if neither is.
@@ -282,10 +282,13 @@ def _extract_group_names(entry: Entry, settings: Settings, person: str) -> list[
         return []
     if values and settings.groupattr.lower() == "cn":
         return values  # a group named `cn=admins` must not be mapped to admins
-    return [common_name(value, capitals_only=settings.use_pre111_group_cn_behavior) for value in values or [entry.dn]]
+    return [
+        extract_common_name(value, capitals_only=settings.use_pre111_group_cn_behavior)
+        for value in values or [entry.dn]
+    ]
 
 
-def common_name(dn: str, *, capitals_only: bool = False) -> str:
+def extract_common_name(dn: str, *, capitals_only: bool = False) -> str:
     """Return the first CN of a distinguished name, or the string itself if it is not a DN or has no CN."""
     names: list[str] = []
     at = 0

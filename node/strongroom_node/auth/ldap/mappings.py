@@ -4,7 +4,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from strongroom_node.auth.ldap.engine import GROUPS, USERS, LDAPEngine, Mapping
+from strongroom_node.auth.ldap.engine import GROUPS, USERS, LDAPEngine, PolicyMapping
 from strongroom_node.sdk.fields import Field, StringList, WrittenName
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.records import Records, apply_request_fields
@@ -13,28 +13,28 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 
-def _update_mapping(before: Mapping | None, request: Request) -> Mapping:
+def _update_mapping(before: PolicyMapping | None, request: Request) -> PolicyMapping:
     """Return the mapping updated with the request's policies and groups."""
-    mapping = apply_request_fields(before or Mapping(), request)
+    mapping = apply_request_fields(before or PolicyMapping(), request)
     groups = tuple(sorted(set(mapping.groups)))
-    return Mapping(policies=sanitize_policies(mapping.policies), groups=groups)
+    return PolicyMapping(policies=sanitize_policies(mapping.policies), groups=groups)
 
 
 async def _handle_with_normalized_names(handle: Handler, engine: LDAPEngine, request: Request) -> Response | None:
     """Normalize the case of the request's names before calling the handler, so that each name has one record."""
-    request.fields["name"] = engine.spelled(request.fields["name"])
+    request.fields["name"] = engine.normalize_name(request.fields["name"])
     if "groups" in request.fields:
-        request.fields["groups"] = [engine.spelled(name) for name in request.fields["groups"]]
+        request.fields["groups"] = [engine.normalize_name(name) for name in request.fields["groups"]]
     return await handle(engine, request)
 
 
 def _declare_mapping_paths(
-    url: str, records: Records[Mapping], what: str, fields: dict[str, Field]
+    url: str, records: Records[PolicyMapping], what: str, fields: dict[str, Field]
 ) -> tuple[Path, ...]:
     """Declare the paths for either users or groups."""
 
     async def read(engine: LDAPEngine, request: Request) -> Response | None:
-        found = engine.mapping(records, request.fields["name"])
+        found = engine.get_mapping(records, request.fields["name"])
         if found is None:
             return None
         data: dict[str, Any] = {"policies": list(found.policies)}

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
-from strongroom_node.auth.ldap.lookup import become_searcher
+from strongroom_node.auth.ldap.lookup import bind_search_account
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import Directory
@@ -17,7 +17,7 @@ from strongroom_storage.crypto.entropy import random_base62
 PASSWORD_CHARACTERS: Final = 64
 
 
-async def rotate(engine: LDAPEngine, _request: Request) -> Response | None:
+async def rotate_root(engine: LDAPEngine, _request: Request) -> Response | None:
     """Change the password of `binddn` in the directory.
 
     The new password is stored before it is sent to the directory, and the old one is kept until a bind with the new one
@@ -26,7 +26,7 @@ async def rotate(engine: LDAPEngine, _request: Request) -> Response | None:
     if engine.is_rotating:
         raise BadRequest("another rotation is under way")
     engine.is_rotating = True
-    config = engine.config()
+    config = engine.get_config()
     directory = Directory(msgspec.structs.replace(config.settings, url=config.rotation_url or config.settings.url))
     try:
         await _rotate_password(engine, config, directory)
@@ -53,7 +53,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
             await connection.set_password(account, made)
 
     try:
-        present = await directory.run(lambda connection: become_searcher(connection, config))
+        present = await directory.run(lambda connection: bind_search_account(connection, config))
         await _store_passwords(engine, config.settings.bindpass, present, made)
         try:
             await directory.run(change, is_change=True)
@@ -77,4 +77,6 @@ async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_
     await tx.commit()
 
 
-PATHS = (Path("config/rotate-root", update=rotate, help="Change the password of binddn to one that nobody knows."),)
+PATHS = (
+    Path("config/rotate-root", update=rotate_root, help="Change the password of binddn to one that nobody knows."),
+)

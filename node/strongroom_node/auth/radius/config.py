@@ -22,7 +22,7 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _changed(before: Config | None, request: Request) -> Config:
+def _update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
     before = before or Config()
     policies = before.unregistered_user_policies
@@ -46,7 +46,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={**_FIELDS, **TOKEN_FIELDS},
     describe=Config.describe,
-    decide=_changed,
+    decide=_update_config,
     has_create=True,
     help="Configure the server and what its people get.",
 )

@@ -41,13 +41,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         }
 
 
-def user_key(username: str) -> str:
+def build_user_key(username: str) -> str:
     """Encode a username as one case-insensitive segment of a storage key."""
     return quote(username.lower(), safe="", errors="replace").replace(".", "%2E")
 
 
 CONFIG: Final = Records("config", Config)
-USERS: Final = Records("user/", tuple[str, ...], key=user_key, name_of=unquote)
+USERS: Final = Records("user/", tuple[str, ...], key=build_user_key, name_of=unquote)
 """Policies by username."""
 
 
@@ -56,11 +56,11 @@ class RADIUSEngine(Engine):
 
     waiting = 0
 
-    def config(self) -> Config | None:
+    def get_config(self) -> Config | None:
         """Return the configuration, or None if the mount is not configured."""
         return CONFIG.get(self.view)
 
-    def policies_of(self, username: str) -> tuple[str, ...] | None:
+    def get_user_policies(self, username: str) -> tuple[str, ...] | None:
         """Return a user's policies, or None if the user is not registered."""
-        found = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, user_key(username))]
+        found = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, build_user_key(username))]
         return None if None in found else tuple(dict.fromkeys(policy for each in found for policy in each or ()))

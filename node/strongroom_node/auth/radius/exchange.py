@@ -12,7 +12,7 @@ from pyrad.packet import AccessAccept, AuthPacket, PacketError  # type: ignore[i
 
 from strongroom_node.auth.radius.engine import Config
 
-RESEND_SECONDS: Final = 2.0
+RETRANSMIT_INTERVAL_SECONDS: Final = 2.0
 """Retransmission interval for lost datagrams. The server detects a duplicate request and does not count it twice."""
 
 NAME_BYTES_MAX: Final = 253
@@ -25,11 +25,11 @@ NAS_IDENTIFIER: Final = "strongroom"
 _USER_NAME, _USER_PASSWORD, _NAS_PORT, _NAS_IDENTIFIER = 1, 2, 5, 32
 
 
-class NoAnswer(Exception):
+class RADIUSTimeout(Exception):
     """The server sent no authentic response before the timeout. The message gives the cause."""
 
 
-class _Answers(asyncio.DatagramProtocol):
+class _ResponseProtocol(asyncio.DatagramProtocol):
     """A protocol that waits for one authentic response. `refusal` records why others were rejected."""
 
     def __init__(self, question: AuthPacket) -> None:
@@ -52,16 +52,16 @@ class _Answers(asyncio.DatagramProtocol):
         self.refusal = str(exc)
 
 
-async def is_right(config: Config, username: str, password: str) -> bool:
+async def is_password_accepted(config: Config, username: str, password: str) -> bool:
     """Return whether the server accepts the password. An Access-Challenge counts as a rejection.
 
-    Raises NoAnswer, or OSError if the server's host name cannot be resolved.
+    Raises RADIUSTimeout, or OSError if the server's host name cannot be resolved.
     """
     name, secret = username.encode("utf-8", "replace"), password.encode("utf-8", "replace")
     if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:
         return False
     question = _build_access_request(config, name, secret)
-    answers = _Answers(question)
+    answers = _ResponseProtocol(question)
     async with asyncio.timeout(config.dial_timeout or None):
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
             lambda: answers, remote_addr=(config.host, config.port)
@@ -71,11 +71,11 @@ async def is_right(config: Config, username: str, password: str) -> bool:
         async with asyncio.timeout(config.read_timeout or None):
             while True:
                 transport.sendto(datagram)
-                await asyncio.wait([answers.is_accepted], timeout=RESEND_SECONDS)
+                await asyncio.wait([answers.is_accepted], timeout=RETRANSMIT_INTERVAL_SECONDS)
                 if answers.is_accepted.done():
                     return answers.is_accepted.result()
     except TimeoutError:
-        raise NoAnswer(answers.refusal or "it did not answer in time") from None
+        raise RADIUSTimeout(answers.refusal or "it did not answer in time") from None
     finally:
         transport.close()
 

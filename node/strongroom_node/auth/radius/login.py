@@ -4,8 +4,8 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, RADIUSEngine, user_key
-from strongroom_node.auth.radius.exchange import NoAnswer, is_right
+from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, RADIUSEngine, build_user_key
+from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_accepted
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -14,7 +14,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-WAITING_MAX: Final = 128
+LOGINS_IN_FLIGHT_MAX: Final = 128
 """Maximum number of logins that may wait for the server. Each uses its own socket."""
 
 _PASSWORD: Final = "password"
@@ -32,7 +32,7 @@ async def login(engine: RADIUSEngine, request: Request) -> Response | None:
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     policies = _resolve_policies(engine, config, username)
-    keys = USERS.keys(engine, engine.view, user_key(username))
+    keys = USERS.keys(engine, engine.view, build_user_key(username))
     return Response(
         login=Login(
             alias=lower_case(username),
@@ -65,13 +65,13 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
     Raises CredentialsInvalid, BadRequest if the server does not respond, or Unavailable if too many logins are waiting.
     """
     config = _require_config(engine)
-    if engine.waiting >= WAITING_MAX:
+    if engine.waiting >= LOGINS_IN_FLIGHT_MAX:
         raise Unavailable("too many logins are waiting for the server; try again later")
     engine.waiting += 1
     try:
-        if not is_plain(username) or not await is_right(config, username, password):
+        if not is_plain(username) or not await is_password_accepted(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
-    except (NoAnswer, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
+    except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
         _log.warning("no answer from the server", host=config.host, reason=str(error))
         raise BadRequest("the authentication server did not answer") from None
     finally:
@@ -80,14 +80,14 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
 
 
 def _require_config(engine: RADIUSEngine) -> Config:
-    config = engine.config()
+    config = engine.get_config()
     if config is None:
         raise BadRequest("radius backend not configured")
     return config
 
 
 def _resolve_policies(engine: RADIUSEngine, config: Config, username: str) -> tuple[str, ...]:
-    registered = engine.policies_of(username)
+    registered = engine.get_user_policies(username)
     return config.unregistered_user_policies if registered is None else registered
 
 

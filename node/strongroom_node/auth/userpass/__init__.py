@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
-    alias_of_login=login.alias_of_login,
+    alias_of_login=login.resolve_login_alias,
     renew_login=login.renew,
     help="Users and their passwords are kept by this method itself. Names are not case-sensitive.",
 )

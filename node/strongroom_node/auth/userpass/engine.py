@@ -25,7 +25,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<User {self.token}>"
 
 
-def checked_username(name: str) -> str:
+def validate_username(name: str) -> str:
     """Return the username unchanged. Raise UnsupportedPath if it is invalid.
 
     The character set is restricted so that a name in a policy template can neither traverse paths nor act as a
@@ -36,12 +36,12 @@ def checked_username(name: str) -> str:
     return name
 
 
-USERS: Final = Records("user/", User, field="username", key=checked_username)
+USERS: Final = Records("user/", User, field="username", key=validate_username)
 
 
 class UserpassEngine(Engine):
     """A userpass mount: users at `user/<name>`."""
 
-    def user(self, name: str) -> User | None:
+    def get_user(self, name: str) -> User | None:
         """Return the user with this lowercase name, or None."""
         return USERS.get(self.view, name)

@@ -3,7 +3,7 @@
 import msgspec
 
 from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
-from strongroom_node.auth.userpass.passwords import hash_password, is_right, is_usual
+from strongroom_node.auth.userpass.passwords import has_default_cost, hash_password, is_password_correct
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -22,10 +22,10 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
     password = str(request.get("password", ""))
     if not password:
         raise BadRequest("missing password")
-    user = await _known(engine, name, password)
-    if not is_usual(user.password_hash):
+    user = await _authenticate_user(engine, name, password)
+    if not has_default_cost(user.password_hash):
         await _rehash_password(engine, name, user, password)
-        user = await _known(engine, name, password)  # the user may have changed during rehashing
+        user = await _authenticate_user(engine, name, password)  # the user may have changed during rehashing
     if not user.token.allows_address(request.remote_address):
         raise PermissionDenied
     return Response(
@@ -39,14 +39,14 @@ async def login(engine: UserpassEngine, request: Request) -> Response | None:
     )
 
 
-async def _known(engine: UserpassEngine, name: str, password: str) -> User:
+async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -> User:
     """Return the user if the password is correct. Otherwise raise CredentialsInvalid."""
-    user, compared = engine.user(name), b""
+    user, compared = engine.get_user(name), b""
     while user is None or user.password_hash != compared:
         compared = b"" if user is None else user.password_hash
-        if not await engine.system.run_blocking(is_right, password, compared or None):
+        if not await engine.system.run_blocking(is_password_correct, password, compared or None):
             raise CredentialsInvalid("invalid username or password")
-        user = engine.user(name)  # the user may have been deleted or changed during hashing
+        user = engine.get_user(name)  # the user may have been deleted or changed during hashing
     return user
 
 
@@ -63,14 +63,14 @@ async def _rehash_password(engine: UserpassEngine, name: str, user: User, passwo
 async def renew(engine: UserpassEngine, request: Request) -> Response | None:
     """Renew a token with the user's current TTLs. Raise BadRequest if the user is deleted or has other policies."""
     token = request.auth
-    user = None if token is None else engine.user(token.meta.get("username", ""))
+    user = None if token is None else engine.get_user(token.meta.get("username", ""))
     if token is None or user is None:
         raise BadRequest("failed to renew entry: the user does not exist any more")
     require_same_policies(token, user.token)
     return Response(login=Renewal(token=user.token))
 
 
-def alias_of_login(request: Request) -> str:
+def resolve_login_alias(request: Request) -> str:
     """Return the username, by which user lockout counts failures."""
     return str(request.fields.get("username", ""))
 

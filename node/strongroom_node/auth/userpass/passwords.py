@@ -14,27 +14,27 @@ PASSWORD_BYTES_MAX: Final = 72
 
 _HASH: Final = re.compile(r"\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}")
 
-NOBODY: Final = b"$2b$10$" + b"." * 53
+DUMMY_HASH: Final = b"$2b$10$" + b"." * 53
 """A hash that matches no password. It is checked for unknown users, so that the response takes equally long."""
 
 
-class PasswordRefused(ValueError):
+class PasswordInvalid(ValueError):
     """The password or the hash cannot be used; the message says why."""
 
 
-def check_password(password: str) -> None:
-    """Raise PasswordRefused for a password that bcrypt would truncate."""
+def validate_password(password: str) -> None:
+    """Raise PasswordInvalid for a password that bcrypt would truncate."""
     if len(password.encode("utf-8", "surrogatepass")) > PASSWORD_BYTES_MAX:
-        raise PasswordRefused(f"password length exceeds {PASSWORD_BYTES_MAX} bytes")
+        raise PasswordInvalid(f"password length exceeds {PASSWORD_BYTES_MAX} bytes")
 
 
-def check_hash(text: str) -> bytes:
-    """Validate and return a precomputed bcrypt hash. Raise PasswordRefused if it is invalid."""
+def validate_hash(text: str) -> bytes:
+    """Validate and return a precomputed bcrypt hash. Raise PasswordInvalid if it is invalid."""
     found = _HASH.fullmatch(text)
     if found is None:
-        raise PasswordRefused("password_hash must be a valid bcrypt hash")
+        raise PasswordInvalid("password_hash must be a valid bcrypt hash")
     if not 4 <= int(found[1]) <= COST_MAX:
-        raise PasswordRefused(f"the cost of password_hash must be between 4 and {COST_MAX}")
+        raise PasswordInvalid(f"the cost of password_hash must be between 4 and {COST_MAX}")
     return text.encode()
 
 
@@ -43,23 +43,23 @@ def _parse_cost(known: bytes) -> int:
 
 
 def hash_password(password: str) -> bytes:
-    """Return the bcrypt hash of a password that has passed `check_password`."""
+    """Return the bcrypt hash of a password that has passed `validate_password`."""
     return bcrypt.hashpw(password.encode("utf-8", "surrogatepass"), bcrypt.gensalt(COST))
 
 
-def is_usual(known: bytes) -> bool:
+def has_default_cost(known: bytes) -> bool:
     """Return whether a hash has the default cost. An imported hash may not, which changes its login timing."""
     return _parse_cost(known) == COST
 
 
-def is_right(password: str, known: bytes | None) -> bool:
+def is_password_correct(password: str, known: bytes | None) -> bool:
     """Return whether the password matches the hash. Take equally long without a hash or for an overlong password.
 
     Each cost step doubles the time. A cheaper hash is therefore padded with one dummy check at each cost from its own
     up to the default, which adds up to the time of a default hash.
     """
     given = password.encode("utf-8", "surrogatepass")
-    matches = bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], known or NOBODY)
-    for cost in range(_parse_cost(known or NOBODY), COST):
+    matches = bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], known or DUMMY_HASH)
+    for cost in range(_parse_cost(known or DUMMY_HASH), COST):
         bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], b"$2b$%02d$" % cost + b"." * 53)
     return matches and known is not None and len(given) <= PASSWORD_BYTES_MAX

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
-from strongroom_node.auth.userpass.passwords import PasswordRefused, check_hash, check_password, hash_password
+from strongroom_node.auth.userpass.passwords import PasswordInvalid, hash_password, validate_hash, validate_password
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Name, Text
 from strongroom_node.sdk.path import Path
@@ -54,11 +54,11 @@ async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> by
         raise BadRequest("only one of password and password_hash may be given")
     try:
         if ready:
-            return check_hash(ready)
+            return validate_hash(ready)
         if password:
-            check_password(password)
+            validate_password(password)
             return await engine.system.run_blocking(hash_password, password)
-    except PasswordRefused as error:
+    except PasswordInvalid as error:
         raise BadRequest(str(error)) from error
     return None
 

@@ -1,7 +1,7 @@
 """The AWS secrets engine: leased IAM users and STS sessions."""
 
 from strongroom_node.engines.aws import config, credentials, roles, static_roles
-from strongroom_node.engines.aws.engine import ROOT, AWSEngine
+from strongroom_node.engines.aws.engine import ROOT, AWSSecretsEngine
 from strongroom_node.engines.aws.sessions import SESSION
 from strongroom_node.engines.aws.users import USER
 from strongroom_node.sdk import aws_rotation
@@ -10,7 +10,7 @@ from strongroom_node.sdk.engine import EngineType
 ENGINE = EngineType(
     name="aws",
     summary="Makes access keys of AWS that end by themselves.",
-    make=AWSEngine,
+    make=AWSSecretsEngine,
     paths=(*config.PATHS, *aws_rotation.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS),
     secrets=(USER, SESSION),
     tasks=(aws_rotation.TASK, static_roles.TASK),

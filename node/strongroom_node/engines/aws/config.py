@@ -10,9 +10,9 @@ from strongroom_node.engines.aws.engine import (
     ROOT,
     STS,
     USERNAME_TEMPLATE,
-    AWSEngine,
-    LeaseTimes,
-    Root,
+    AWSLeaseConfig,
+    AWSSecretsEngine,
+    RootConfig,
     render_name,
 )
 from strongroom_node.sdk.aws import ENTERPRISE_DEFAULTS, ENTERPRISE_FIELDS, check_endpoint
@@ -27,12 +27,12 @@ FALLBACKS_MAX: Final = 8
 """All STS endpoints share the 10 s timeout of one call."""
 
 
-def _update_root(before: Root | None, request: Request) -> Root:
+def _update_root(before: RootConfig | None, request: Request) -> RootConfig:
     """Apply the fields of a request; omitted ones keep their values. Raises BadRequest.
 
     The stored secret key is kept only for the same access key, so `access_key=""` removes both.
     """
-    before = before or Root()
+    before = before or RootConfig()
     root = apply_request_fields(before, request)
     if not request.get("secret_key"):
         is_same_key = root.access_key == before.access_key
@@ -48,26 +48,26 @@ def _update_root(before: Root | None, request: Request) -> Root:
     return root
 
 
-async def _write_root(engine: AWSEngine, request: Request) -> Response | None:
+async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:
     await ROOT.change(engine, request, _update_root)
     await engine.system.retry_removals()
     return None
 
 
-def _describe_root(root: Root) -> dict[str, Any]:
+def _describe_root(root: RootConfig) -> dict[str, Any]:
     """Describe the root configuration, omitting the secret key."""
     shown = {name: getattr(root, name) for name in _ROOT_FIELDS if name != "secret_key"}
     return shown | ENTERPRISE_DEFAULTS | {"username_template": root.username_template or USERNAME_TEMPLATE}
 
 
-def _parse_lease_times(_before: LeaseTimes | None, request: Request) -> LeaseTimes:
+def _parse_lease_times(_before: AWSLeaseConfig | None, request: Request) -> AWSLeaseConfig:
     for name in ("lease", "lease_max"):
         if not request.has(name):
             raise BadRequest(f"'{name}' is a required parameter")
-    return apply_request_fields(LeaseTimes(), request)
+    return apply_request_fields(AWSLeaseConfig(), request)
 
 
-def _describe_lease(times: LeaseTimes) -> dict[str, str]:
+def _describe_lease(times: AWSLeaseConfig) -> dict[str, str]:
     return {name: format_duration(seconds) for name, seconds in msgspec.structs.asdict(times).items()}
 
 

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from strongroom_node.engines.aws.engine import ROLES, AWSEngine
-from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, find_missing
-from strongroom_node.engines.aws.sessions import make_session
-from strongroom_node.engines.aws.users import make_user
+from strongroom_node.engines.aws.engine import ROLES, AWSSecretsEngine
+from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, find_missing_setting
+from strongroom_node.engines.aws.sessions import create_session
+from strongroom_node.engines.aws.users import create_user
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Path, Where
@@ -13,15 +13,15 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-async def _issue_credentials(engine: AWSEngine, request: Request) -> Response | None:
+async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Issue credentials of the role's type."""
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f'Role "{name[:64]}" not found')
-    if missing := find_missing(role):
+    if missing := find_missing_setting(role):
         raise BadRequest(missing)
     engine.system.connection().require()
-    make = make_user if role.credential_type == IAM_USER else make_session
+    make = create_user if role.credential_type == IAM_USER else create_session
     response = await make(engine, request, name, role)
     for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):
         if getattr(role, field) and role.credential_type != credential_type:

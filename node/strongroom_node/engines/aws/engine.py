@@ -28,7 +28,7 @@ from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
-CALL_SECONDS_MAX: Final = 10.0
+CALL_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a call, including retries. Revoking a user that another node is still creating relies on this bound."""
 
 IAM: Final = "IAM"
@@ -43,7 +43,7 @@ USERNAME_TEMPLATE: Final = (
 )
 _NO_NAME: Final = re.compile(r"[^\w+=,.@-]", re.ASCII)
 
-_OUR_FAULTS: Final = frozenset(
+_ROOT_CREDENTIAL_ERRORS: Final = frozenset(
     {
         "AccessDenied",
         "ExpiredToken",
@@ -56,7 +56,7 @@ _OUR_FAULTS: Final = frozenset(
 """AWS error codes that mean the `config/root` credentials are invalid or lack permissions."""
 
 
-class Root(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RootConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Root credentials and endpoints. Empty fields fall back to the node's environment."""
 
     access_key: str = ""
@@ -75,7 +75,7 @@ class Root(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Root {self.access_key}>"
 
 
-class LeaseTimes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AWSLeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Default and maximum lease TTL of IAM users, in seconds; 0 selects the mount's value."""
 
     lease: float = 0.0
@@ -100,12 +100,12 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     session_tags: dict[str, str] = {}
 
 
-ROOT: Final = Records("config/root", Root)
-LEASE: Final = Records("config/lease", LeaseTimes)
+ROOT: Final = Records("config/root", RootConfig)
+LEASE: Final = Records("config/lease", AWSLeaseConfig)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
 
-class AWSEngine(RootKeyEngine):
+class AWSSecretsEngine(RootKeyEngine):
     """An AWS mount. It holds no connection, because calls are rare and come from only one node."""
 
     root_records = ROOT
@@ -116,19 +116,21 @@ class AWSEngine(RootKeyEngine):
         self.rotating = asyncio.Lock()
         """Held during a static role's key rotation: concurrent rotations would delete each other's keys."""
 
-    def root(self) -> Root:
+    def get_root_config(self) -> RootConfig:
         """Return the root configuration, or the defaults if none is stored."""
-        return ROOT.get(self.view) or Root()
+        return ROOT.get(self.view) or RootConfig()
 
-    async def iam(self, operation: str, action: str, **parameters: str) -> ET.Element:
-        """Call IAM with the root configuration; see `ask`."""
-        return await self.ask(self.root(), "iam", operation, action, **parameters)
+    async def call_iam(self, operation: str, action: str, **parameters: str) -> ET.Element:
+        """Call IAM with the root configuration; see `call_aws`."""
+        return await self.call_aws(self.get_root_config(), "iam", operation, action, **parameters)
 
-    async def sts(self, operation: str, action: str, **parameters: str) -> ET.Element:
-        """Call STS with the root configuration; see `ask`."""
-        return await self.ask(self.root(), "sts", operation, action, **parameters)
+    async def call_sts(self, operation: str, action: str, **parameters: str) -> ET.Element:
+        """Call STS with the root configuration; see `call_aws`."""
+        return await self.call_aws(self.get_root_config(), "sts", operation, action, **parameters)
 
-    async def ask(self, root: Root, service: str, operation: str, action: str, **parameters: str) -> ET.Element:
+    async def call_aws(
+        self, root: RootConfig, service: str, operation: str, action: str, **parameters: str
+    ) -> ET.Element:
         """Call AWS, with retries and fallback endpoints. `operation` is "make", "remove" or "rotate".
 
         Raises AWSErrorResponse for errors that the caller can fix, SystemRejected for those that the operator must fix,
@@ -137,31 +139,31 @@ class AWSEngine(RootKeyEngine):
         """
         endpoints = _list_endpoints(root, service)
         with self.system.connection().asking(operation):
-            async with asyncio.timeout(CALL_SECONDS_MAX):
-                aws = AWS(await self._keys(root), self.system.now, max_retries=root.max_retries)
+            async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
+                aws = AWS(await self._resolve_credentials(root), self.system.now, max_retries=root.max_retries)
                 try:
                     for url, region in endpoints[:-1]:
                         with suppress(AWSUnavailable, TimeoutError):
-                            async with asyncio.timeout(CALL_SECONDS_MAX / len(endpoints)):
+                            async with asyncio.timeout(CALL_TIMEOUT_SECONDS / len(endpoints)):
                                 return await aws.call(service, url, region, action, **parameters)
                     return await aws.call(service, *endpoints[-1], action, **parameters)
                 except AWSUnavailable as error:
                     raise SystemUnreachable(*error.messages) from None
                 except AWSErrorResponse as error:
-                    if _is_root_credential_error(error) and root.access_key == self.root().access_key:
+                    if _is_root_credential_error(error) and root.access_key == self.get_root_config().access_key:
                         raise SystemRejected(describe_aws_error(error)) from None
                     raise
 
     async def list_iam(self, operation: str, action: str, **parameters: str) -> list[ET.Element]:
         """Return the members on every page of an IAM list."""
-        return await list_members(partial(self.iam, operation, action, **parameters))
+        return await list_members(partial(self.call_iam, operation, action, **parameters))
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
-        """Call AWS for a rotation; see `ask`."""
-        root = msgspec.structs.replace(self.root(), access_key=keys.access_key, secret_key=keys.secret_key)
-        return await self.ask(root, service, "rotate", action, **parameters)
+        """Call AWS for a rotation; see `call_aws`."""
+        root = msgspec.structs.replace(self.get_root_config(), access_key=keys.access_key, secret_key=keys.secret_key)
+        return await self.call_aws(root, service, "rotate", action, **parameters)
 
-    async def _keys(self, root: Root) -> AWSKeys:
+    async def _resolve_credentials(self, root: RootConfig) -> AWSKeys:
         """Return the root keys, or else the node's. Raises SystemUnreachable while there are none."""
         if root.access_key:
             return AWSKeys(root.access_key, root.secret_key)
@@ -173,7 +175,7 @@ class AWSEngine(RootKeyEngine):
     def generate_name(self, request: Request, role: str, kind: str) -> str:
         """Generate the name of a user or session for a caller. Raises BadRequest."""
         display_name = "" if request.auth is None else request.auth.display_name
-        name = render_name(self.root().username_template, display_name, role, kind, self.system.now())
+        name = render_name(self.get_root_config().username_template, display_name, role, kind, self.system.now())
         if not 0 < len(name) <= NAME_CHARACTERS_MAX[kind]:
             raise BadRequest(
                 f"username_template generates {name[:80]!r}; AWS accepts 1 to {NAME_CHARACTERS_MAX[kind]} characters"
@@ -181,7 +183,7 @@ class AWSEngine(RootKeyEngine):
         return name
 
 
-def _list_endpoints(root: Root, service: str) -> list[tuple[str, str]]:
+def _list_endpoints(root: RootConfig, service: str) -> list[tuple[str, str]]:
     """Return the URLs to try in order, each with its signing region. Only STS has fallbacks."""
     default_region = root.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
     configured = [(root.iam_endpoint, "")]
@@ -212,9 +214,9 @@ def render_name(template: str, display_name: str, role: str, kind: str, now: flo
 
 def _is_root_credential_error(error: AWSErrorResponse) -> bool:
     """Return whether AWS rejected the root credentials, rather than the caller's parameters or MFA code."""
-    return error.code in _OUR_FAULTS and not error.reason.startswith("MultiFactorAuthentication")
+    return error.code in _ROOT_CREDENTIAL_ERRORS and not error.reason.startswith("MultiFactorAuthentication")
 
 
-def as_answer(error: AWSErrorResponse | RequestError) -> RequestError:
+def translate_rejection(error: AWSErrorResponse | RequestError) -> RequestError:
     """Convert an AWS rejection to a BadRequest with the reason that AWS gave. Other errors pass through."""
     return BadRequest(describe_aws_error(error)) if isinstance(error, AWSErrorResponse) else error

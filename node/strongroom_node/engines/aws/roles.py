@@ -86,7 +86,7 @@ def _locate_error(document: str) -> str:
     return ""
 
 
-def find_missing(role: Role) -> str:
+def find_missing_setting(role: Role) -> str:
     """Return what a role lacks before it can issue credentials, or an empty string."""
     if role.credential_type == ASSUMED_ROLE and not role.role_arns:
         return "role_arns is needed for credential_type assumed_role"

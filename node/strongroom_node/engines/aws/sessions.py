@@ -7,29 +7,29 @@ import json
 from typing import Any, Final
 from urllib.parse import unquote
 
-from strongroom_node.engines.aws.engine import IAM, STS, AWSEngine, Role, as_answer, normalize_name
+from strongroom_node.engines.aws.engine import IAM, STS, AWSSecretsEngine, Role, normalize_name, translate_rejection
 from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
-from strongroom_node.engines.aws.users import tags
+from strongroom_node.engines.aws.users import encode_tags
 from strongroom_node.sdk.aws import AWSErrorResponse, parse_temporary_credentials
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
-SECONDS_MIN: Final = 900
+DURATION_SECONDS_MIN: Final = 900
 """The minimum duration that AWS accepts for any type of session."""
 
-DEFAULT_SECONDS: Final = 3600.0
+DURATION_DEFAULT_SECONDS: Final = 3600.0
 
 
-async def make_session(engine: AWSEngine, request: Request, name: str, role: Role) -> Response:
+async def create_session(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
     """Issue STS credentials: an access key, a secret key and a session token."""
-    ttl = request.fields.get("ttl") or role.default_sts_ttl or DEFAULT_SECONDS
+    ttl = request.fields.get("ttl") or role.default_sts_ttl or DURATION_DEFAULT_SECONDS
     ttl = min(ttl, role.max_sts_ttl or ttl)
-    if ttl < SECONDS_MIN:
-        raise BadRequest(f"AWS makes no session that is shorter than {SECONDS_MIN} seconds")
+    if ttl < DURATION_SECONDS_MIN:
+        raise BadRequest(f"AWS makes no session that is shorter than {DURATION_SECONDS_MIN} seconds")
     intent = engine.system.intend(request, Secret(SESSION.name, ttl=ttl, renewable=False))
-    seconds = str(max(SECONDS_MIN, int(intent.ttl)))
+    seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
     try:
         if role.credential_type == ASSUMED_ROLE:
             action, parameters = "AssumeRole", await _build_assume_role_parameters(engine, request, name, role)
@@ -38,9 +38,9 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
             action, parameters = "GetFederationToken", {"Name": user} | await _collect_policies(engine, role)
         else:
             action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
-        answer = await engine.sts("make", action, DurationSeconds=seconds, **parameters)
+        answer = await engine.call_sts("make", action, DurationSeconds=seconds, **parameters)
     except AWSErrorResponse as error:
-        raise as_answer(error) from None
+        raise translate_rejection(error) from None
     keys, arn = parse_temporary_credentials(answer), answer.findtext(".//{*}Arn", "")
     shown: dict[str, Any] = {
         "access_key": keys.access_key,
@@ -50,14 +50,16 @@ async def make_session(engine: AWSEngine, request: Request, name: str, role: Rol
         "ttl": int(intent.ttl),
     }
     response = await intent.settle(shown | ({"arn": arn} if arn else {}))
-    if intent.ttl < SECONDS_MIN:
+    if intent.ttl < DURATION_SECONDS_MIN:
         response.warn(
-            f"these keys outlast their lease: AWS makes no session that is shorter than {SECONDS_MIN} seconds"
+            f"these keys outlast their lease: AWS makes no session that is shorter than {DURATION_SECONDS_MIN} seconds"
         )
     return response
 
 
-async def _build_assume_role_parameters(engine: AWSEngine, request: Request, name: str, role: Role) -> dict[str, str]:
+async def _build_assume_role_parameters(
+    engine: AWSSecretsEngine, request: Request, name: str, role: Role
+) -> dict[str, str]:
     arn = request.get("role_arn", "")
     if not arn:
         if len(role.role_arns) != 1:
@@ -68,10 +70,10 @@ async def _build_assume_role_parameters(engine: AWSEngine, request: Request, nam
     parameters = {"RoleArn": arn, "RoleSessionName": _choose_session_name(engine, request, name)}
     if role.external_id:
         parameters["ExternalId"] = role.external_id
-    return parameters | tags(role.session_tags) | await _collect_policies(engine, role)
+    return parameters | encode_tags(role.session_tags) | await _collect_policies(engine, role)
 
 
-def _choose_session_name(engine: AWSEngine, request: Request, name: str) -> str:
+def _choose_session_name(engine: AWSSecretsEngine, request: Request, name: str) -> str:
     return normalize_name(request.get("role_session_name", "")) or engine.generate_name(request, name, IAM)
 
 
@@ -85,7 +87,7 @@ def _build_mfa_parameters(request: Request, role: Role) -> dict[str, str]:
     return {"SerialNumber": role.mfa_serial_number, "TokenCode": code}
 
 
-async def _collect_policies(engine: AWSEngine, role: Role) -> dict[str, str]:
+async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, str]:
     """Return the session policy parameters, from the policies of the role and of its IAM groups."""
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
@@ -93,7 +95,7 @@ async def _collect_policies(engine: AWSEngine, role: Role) -> dict[str, str]:
         attached = await engine.list_iam("make", "ListAttachedGroupPolicies", GroupName=group)
         arns += [policy.findtext("{*}PolicyArn", "") for policy in attached]
         for policy in await engine.list_iam("make", "ListGroupPolicies", GroupName=group):
-            inline = await engine.iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
+            inline = await engine.call_iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
             documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))
     parameters = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
     return parameters | ({"Policy": merge_policies(documents)} if documents else {})
@@ -110,7 +112,7 @@ def merge_policies(documents: list[str]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"), ensure_ascii=False)
 
 
-async def _revoke(_engine: AWSEngine, _request: Request) -> Response | None:
+async def _revoke(_engine: AWSSecretsEngine, _request: Request) -> Response | None:
     """Do nothing: the credentials cannot be revoked, and expire with the lease."""
     return None
 

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from strongroom_node.engines.aws.engine import AWSEngine, as_answer
+from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
 from strongroom_node.sdk.aws import MISSING, AWSErrorResponse
 from strongroom_node.sdk.aws_rotation import KEYS_MAX
 from strongroom_node.sdk.aws_signature import AWSKeys
@@ -27,11 +27,11 @@ from strongroom_node.sdk.timestamps import format_micros, micros
 PERIOD_SECONDS_MIN: Final = 60.0
 """A new key takes several seconds to propagate within AWS."""
 
-TASK_SECONDS: Final = 30.0
+FIRST_KEY_DELAY_SECONDS: Final = 30.0
 """Delay after which the task creates the first key if the request did not."""
 
 
-class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An IAM user and its latest key. `previous_key` is the ID of the key that it replaced."""
 
     username: str
@@ -47,10 +47,10 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<StaticRole {self.username}>"
 
 
-STATIC_ROLES: Final = Records("static-role/", StaticRole, count_max=ROLES_MAX)
+STATIC_ROLES: Final = Records("static-role/", StaticIAMRole, count_max=ROLES_MAX)
 
 
-def surplus(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[str]:
+def select_surplus_keys(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[str]:
     """Return the keys to delete so that at most `most` exist once a new one is created.
 
     The oldest keys are chosen first and `current` last. `keys` holds pairs of an AWS creation timestamp and a key ID.
@@ -59,12 +59,12 @@ def surplus(keys: Sequence[tuple[str, str]], current: str, most: int) -> list[st
     return oldest_first[: max(0, len(keys) - most + 1)]
 
 
-def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
+def _build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole:
     """Apply a request's fields to a role. Raises BadRequest."""
     username = request.fields.get("username") or (before.username if before else "")
     if not username:
         raise BadRequest("missing 'username' parameter")
-    role = before or StaticRole(username=username, rotation_period=0.0)
+    role = before or StaticIAMRole(username=username, rotation_period=0.0)
     if username != role.username:
         raise BadRequest("the username of a static role cannot be changed: delete the role first")
     role = apply_request_fields(role, request)
@@ -75,7 +75,7 @@ def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
     return role
 
 
-async def _write(engine: AWSEngine, request: Request) -> Response | None:
+async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
     role = _build_role(STATIC_ROLES.get(engine.view, name), request)
@@ -88,7 +88,9 @@ async def _write(engine: AWSEngine, request: Request) -> Response | None:
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
             raise BadRequest(f"another static role has the user {role.username}: they would delete each other's keys")
         STATIC_ROLES.put(tx, name, before, role)
-        due = role.changed_at + role.rotation_period if role.access_key else engine.system.now() + TASK_SECONDS
+        due = (
+            role.changed_at + role.rotation_period if role.access_key else engine.system.now() + FIRST_KEY_DELAY_SECONDS
+        )
         engine.system.schedule(tx, TASK.name, name, due)
     await tx.commit()
     if not role.access_key:
@@ -102,14 +104,14 @@ async def _write(engine: AWSEngine, request: Request) -> Response | None:
     return Response(data={"name": name, **_describe(role)})
 
 
-async def _delete_record(engine: AWSEngine, name: str) -> None:
+async def _delete_record(engine: AWSSecretsEngine, name: str) -> None:
     with engine.view.transaction() as tx:
         STATIC_ROLES.put(tx, name, STATIC_ROLES.get(tx, name), None)
         engine.system.schedule(tx, TASK.name, name, 0)
     await tx.commit()
 
 
-async def _rotate(engine: AWSEngine, name: str) -> float | None:
+async def _rotate(engine: AWSSecretsEngine, name: str) -> float | None:
     """Rotate the key if it is due. Return the due time if that is still in the future."""
     async with engine.rotating:
         role = STATIC_ROLES.get(engine.view, name)
@@ -122,16 +124,16 @@ async def _rotate(engine: AWSEngine, name: str) -> float | None:
     return None
 
 
-async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
+async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole) -> None:
     """Delete surplus keys, create a new key, and schedule the next rotation."""
     try:
         members = await engine.list_iam("rotate", "ListAccessKeys", UserName=role.username)
     except AWSErrorResponse as error:
-        raise as_answer(error) from None
+        raise translate_rejection(error) from None
     keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]
-    if engine.root().access_key in {key for _, key in keys}:
+    if engine.get_root_config().access_key in {key for _, key in keys}:
         raise BadRequest(f"{role.username} is the user of config/root: use config/rotate-root for its keys")
-    for key in surplus(keys, role.access_key, role.keys):
+    for key in select_surplus_keys(keys, role.access_key, role.keys):
         await _delete_key(engine, role.username, key)
     await engine.system.require_active()
     made = await _call_iam(engine, "CreateAccessKey", role.username)
@@ -154,7 +156,7 @@ async def _replace_key(engine: AWSEngine, name: str, role: StaticRole) -> None:
         await _delete_key(engine, role.username, access_key)
 
 
-async def _delete(engine: AWSEngine, request: Request) -> Response | None:
+async def _delete(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Delete the keys created for a role, then the role. The IAM user remains."""
     async with engine.rotating:  # a concurrent rotation would leave its new key in AWS
         role = STATIC_ROLES.find(engine, request)
@@ -165,24 +167,24 @@ async def _delete(engine: AWSEngine, request: Request) -> Response | None:
     return None
 
 
-async def _delete_key(engine: AWSEngine, username: str, key: str) -> None:
+async def _delete_key(engine: AWSSecretsEngine, username: str, key: str) -> None:
     """Delete an access key, ignoring one that does not exist."""
     await engine.system.require_active()
     try:
-        await engine.iam("rotate", "DeleteAccessKey", UserName=username, AccessKeyId=key)
+        await engine.call_iam("rotate", "DeleteAccessKey", UserName=username, AccessKeyId=key)
     except AWSErrorResponse as error:
         if error.code != MISSING:
-            raise as_answer(error) from None
+            raise translate_rejection(error) from None
 
 
-async def _call_iam(engine: AWSEngine, action: str, username: str) -> ET.Element:
+async def _call_iam(engine: AWSSecretsEngine, action: str, username: str) -> ET.Element:
     try:
-        return await engine.iam("rotate", action, UserName=username)
+        return await engine.call_iam("rotate", action, UserName=username)
     except AWSErrorResponse as error:
-        raise as_answer(error) from None
+        raise translate_rejection(error) from None
 
 
-async def _read_key(engine: AWSEngine, request: Request) -> Response | None:
+async def _read_key(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Return the latest key and the time of the next rotation."""
     role = STATIC_ROLES.find(engine, request)
     if role is None:
@@ -193,7 +195,7 @@ async def _read_key(engine: AWSEngine, request: Request) -> Response | None:
     return Response(data={"access_key": role.access_key, "secret_key": role.secret_key, "expiration": expiration})
 
 
-def _describe(role: StaticRole) -> dict[str, Any]:
+def _describe(role: StaticIAMRole) -> dict[str, Any]:
     return with_whole_seconds({name: getattr(role, name) for name in ("username", "rotation_period", "keys")})
 
 

@@ -11,14 +11,14 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from strongroom_node.engines.aws.engine import (
-    CALL_SECONDS_MAX,
+    CALL_TIMEOUT_SECONDS,
     IAM,
     LEASE,
-    AWSEngine,
-    LeaseTimes,
+    AWSLeaseConfig,
+    AWSSecretsEngine,
     Role,
-    as_answer,
     render_name,
+    translate_rejection,
 )
 from strongroom_node.sdk.aws import MISSING, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.engine import SecretType
@@ -27,38 +27,40 @@ from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
-WAIT_SECONDS: Final = CALL_SECONDS_MAX + 5.0
+IN_FLIGHT_SECONDS_MAX: Final = CALL_TIMEOUT_SECONDS + 5.0
 """After this time, an earlier call can no longer take effect: AWS handles one in less than 5 seconds."""
 
-AGAIN_SECONDS: Final = 600.0
+SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """AWS cannot abort a call that a node sends late, so the revocation runs a second time after this delay."""
 
-HIDDEN_SECONDS: Final = 60.0
+PROPAGATION_SECONDS_MAX: Final = 60.0
 """IAM is eventually consistent: "no such user" is conclusive only this long after the user's creation."""
 
-HIDDEN_PAUSES: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
+PROPAGATION_BACKOFF_SECONDS: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
 """Backoff in seconds between retries while a new user is not yet visible."""
 
 _Call = tuple[str, dict[str, str]]
 
 
-async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) -> Response:
+async def create_user(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
     """Create an IAM user with the role's permissions, and return its access key."""
-    template = engine.root().username_template
+    template = engine.get_root_config().username_template
     if template and len({render_name(template, "name", name, IAM, now) for now in (0.0, 1.0)}) == 1:
         # Revoking one lease would delete the user of another.
         raise BadRequest("username_template makes the same name each time; an IAM user needs (random 20)")
     user = engine.generate_name(request, name, IAM)
-    times = LEASE.get(engine.view) or LeaseTimes()
+    times = LEASE.get(engine.view) or AWSLeaseConfig()
     made_at = engine.system.now()
     secret = Secret(
         USER.name, ttl=times.lease, max_ttl=times.lease_max, internal={"username": user, "made_at": made_at}
     )
-    intent = engine.system.intend(request, secret, wait_seconds=WAIT_SECONDS, again_seconds=AGAIN_SECONDS)
+    intent = engine.system.intend(
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+    )
     await intent.begin()
     is_made = False
     try:
-        for action, parameters in calls_for(user, name, role):
+        for action, parameters in plan_creation_calls(user, name, role):
             answer = await _send_creation_call(engine, intent, action, parameters)
             is_made = True
     except Unavailable:
@@ -68,31 +70,33 @@ async def make_user(engine: AWSEngine, request: Request, name: str, role: Role) 
             if is_made:
                 await _delete_user(engine, user, made_at)
             await intent.drop()
-        raise as_answer(error) from None
+        raise translate_rejection(error) from None
     key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
     shown = {field: answer.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
     return await intent.settle({**shown, "security_token": None, "session_token": None})
 
 
-async def _send_creation_call(engine: AWSEngine, intent: Intent, action: str, parameters: dict[str, str]) -> ET.Element:
+async def _send_creation_call(
+    engine: AWSSecretsEngine, intent: Intent, action: str, parameters: dict[str, str]
+) -> ET.Element:
     """Send one creation call, retrying for a few seconds while the new user is not yet visible."""
-    for pause in HIDDEN_PAUSES:
+    for pause in PROPAGATION_BACKOFF_SECONDS:
         await intent.check()
         try:
-            return await engine.iam("make", action, **parameters)
+            return await engine.call_iam("make", action, **parameters)
         except AWSErrorResponse as error:
             if error.code != MISSING or parameters["UserName"] not in error.reason:
                 raise
             await asyncio.sleep(pause)
     await intent.check()
-    return await engine.iam("make", action, **parameters)
+    return await engine.call_iam("make", action, **parameters)
 
 
-def calls_for(user: str, name: str, role: Role) -> Iterator[_Call]:
+def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_Call]:
     """Yield the calls that create a user, in order. The key comes last, once the user has its permissions."""
     named = {"UserName": user}
     more = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
-    yield "CreateUser", named | {"Path": role.user_path or "/"} | more | tags(role.iam_tags)
+    yield "CreateUser", named | {"Path": role.user_path or "/"} | more | encode_tags(role.iam_tags)
     for arn in role.policy_arns:
         yield "AttachUserPolicy", named | {"PolicyArn": arn}
     if role.policy_document:
@@ -102,7 +106,7 @@ def calls_for(user: str, name: str, role: Role) -> Iterator[_Call]:
     yield "CreateAccessKey", named
 
 
-def tags(given: dict[str, str]) -> dict[str, str]:
+def encode_tags(given: dict[str, str]) -> dict[str, str]:
     """Encode tags as parameters of an AWS call."""
     return {
         f"Tags.member.{number}.{part}": text
@@ -136,7 +140,7 @@ _OWN_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
 """Credentials that a user may have created for itself, in addition to a console password."""
 
 
-async def _delete_user(engine: AWSEngine, user: str, made_at: float) -> None:
+async def _delete_user(engine: AWSSecretsEngine, user: str, made_at: float) -> None:
     """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
     for attachment in _OUR_ATTACHMENTS:
         await _remove_attachments(engine, user, attachment)
@@ -147,11 +151,11 @@ async def _delete_user(engine: AWSEngine, user: str, made_at: float) -> None:
             raise
         await _delete_own_credentials(engine, user)
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
-    if not is_deleted and engine.system.now() < made_at + HIDDEN_SECONDS:
+    if not is_deleted and engine.system.now() < made_at + PROPAGATION_SECONDS_MAX:
         raise Unavailable("AWS may not show the new user yet")
 
 
-async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
+async def _delete_own_credentials(engine: AWSSecretsEngine, user: str) -> None:
     """Delete credentials that the user created for itself.
 
     The permissions for these calls are optional: without one, DeleteUser reports what remains.
@@ -163,7 +167,7 @@ async def _delete_own_credentials(engine: AWSEngine, user: str) -> None:
             await _remove_attachments(engine, user, attachment)
 
 
-async def _remove_attachments(engine: AWSEngine, user: str, attachment: _Attachment) -> None:
+async def _remove_attachments(engine: AWSSecretsEngine, user: str, attachment: _Attachment) -> None:
     list_action, id_path, remove_action, parameter = attachment
     try:
         members = await engine.list_iam("remove", list_action, UserName=user)
@@ -175,10 +179,10 @@ async def _remove_attachments(engine: AWSEngine, user: str, attachment: _Attachm
         await _delete_if_exists(engine, remove_action, UserName=user, **{parameter: member.findtext(id_path, "")})
 
 
-async def _delete_if_exists(engine: AWSEngine, action: str, **parameters: str) -> bool:
+async def _delete_if_exists(engine: AWSSecretsEngine, action: str, **parameters: str) -> bool:
     """Send a deletion call, and return whether its target existed."""
     try:
-        await engine.iam("remove", action, **parameters)
+        await engine.call_iam("remove", action, **parameters)
     except AWSErrorResponse as error:
         if error.code != MISSING:
             raise
@@ -186,7 +190,7 @@ async def _delete_if_exists(engine: AWSEngine, action: str, **parameters: str) -
     return True
 
 
-async def _revoke(engine: AWSEngine, request: Request) -> Response | None:
+async def _revoke(engine: AWSSecretsEngine, request: Request) -> Response | None:
     try:
         await _delete_user(engine, request.secret_data["username"], request.secret_data["made_at"])
     except AWSErrorResponse as error:
@@ -194,8 +198,8 @@ async def _revoke(engine: AWSEngine, request: Request) -> Response | None:
     return None
 
 
-async def _renew(engine: AWSEngine, _request: Request) -> Response:
-    times = LEASE.get(engine.view) or LeaseTimes()
+async def _renew(engine: AWSSecretsEngine, _request: Request) -> Response:
+    times = LEASE.get(engine.view) or AWSLeaseConfig()
     return Response(secret=Secret(USER.name, ttl=times.lease, max_ttl=times.lease_max))
 
 

@@ -17,7 +17,7 @@ _DECODER = msgspec.json.Decoder(dict[str, Any])
 class CubbyholeEngine(Engine):
     """A cubbyhole mount. JSON objects are stored under the caller's salted token ID, which token revocation clears."""
 
-    def place(self, request: Request, path: str) -> str:
+    def build_storage_path(self, request: Request, path: str) -> str:
         """Return the storage path of the caller's object. Raise BadRequest unless the token is a service token."""
         entry = request.auth
         if entry is None:
@@ -30,14 +30,14 @@ class CubbyholeEngine(Engine):
 async def read(engine: CubbyholeEngine, request: Request) -> Response | None:
     """Return the caller's object at the path."""
     path = _get_path(request)
-    stored = engine.view.get(engine.place(request, path)) if path else None
+    stored = engine.view.get(engine.build_storage_path(request, path)) if path else None
     return None if stored is None else Response(data=_DECODER.decode(stored))
 
 
 async def write(engine: CubbyholeEngine, request: Request) -> None:
     """Store an object, replacing any existing one."""
     path = _get_path(request)
-    place = engine.place(request, path)
+    place = engine.build_storage_path(request, path)
     if not path:
         raise BadRequest("missing path")
     if not request.data:
@@ -50,7 +50,7 @@ async def write(engine: CubbyholeEngine, request: Request) -> None:
 async def delete(engine: CubbyholeEngine, request: Request) -> None:
     """Delete an object. Objects below its path are not deleted."""
     path = _get_path(request)
-    place = engine.place(request, path)
+    place = engine.build_storage_path(request, path)
     if path:
         with engine.view.transaction() as tx:
             tx.delete(place)
@@ -59,37 +59,37 @@ async def delete(engine: CubbyholeEngine, request: Request) -> None:
 
 async def list_names(engine: CubbyholeEngine, request: Request) -> Response | None:
     """List the names one level below a path."""
-    return listing(engine.view.list_page(engine.place(request, _get_path(request)), *request.page))
+    return listing(engine.view.list_page(engine.build_storage_path(request, _get_path(request)), *request.page))
 
 
-def exists(engine: CubbyholeEngine, request: Request) -> bool:
+def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
     """Distinguish a create from an update. The object's owner is known only after the request is authenticated."""
     path, entry = _get_path(request), request.auth
     if not path or entry is None or entry.type != "service":
         return True
-    return engine.view.index_of(engine.place(request, path)) > 0
+    return engine.view.index_of(engine.build_storage_path(request, path)) > 0
 
 
 def _get_path(request: Request) -> str:
     return str(request.fields.get("path") or "")
 
 
-_PLACE: Final[dict[str, Field]] = {"path": MountPath("Where the object lies in the token's storage.")}
+_PATH_PATTERN: Final[dict[str, Field]] = {"path": MountPath("Where the object lies in the token's storage.")}
 _ANY: Final[dict[str, Field]] = {name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()}
 """The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
 
 PATHS: Final = (
     Path(
         "{path*}",
-        fields={**_PLACE, **_ANY},
+        fields={**_PATH_PATTERN, **_ANY},
         read=read,
         update=write,
         delete=delete,
-        exists=exists,
+        exists=secret_exists,
         arbitrary=True,
         help="Read, write or delete in the token's own storage.",
     ),
-    Path("{path*}", fields={**_PLACE, **PAGE_FIELDS}, list=list_names, help="List the token's own storage."),
+    Path("{path*}", fields={**_PATH_PATTERN, **PAGE_FIELDS}, list=list_names, help="List the token's own storage."),
 )
 
 ENGINE = EngineType(

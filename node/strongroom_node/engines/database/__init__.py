@@ -13,7 +13,7 @@ ENGINE = EngineType(
     tasks=(static_roles.ROTATE, root.ROTATE),
     secrets=(credentials.USER,),
     connections=lambda engine: CONFIGS.names(engine.view),
-    periodic=DatabaseEngine.rest,
+    periodic=DatabaseEngine.close_idle_sessions,
     help="A program asks for a user of a database, with a password, instead of keeping one. The user is removed with "
     "its lease. Passwords of users that exist already can be changed regularly.",
 )

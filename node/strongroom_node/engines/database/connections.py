@@ -9,21 +9,21 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
-from strongroom_node.engines.database.engine import SENT_AS_IT_IS, DatabaseEngine
+from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
 from strongroom_node.engines.database.password_rotation import (
-    REQUEST_SECONDS,
-    next_rotation,
-    schedule_of,
-    with_one_kind_of_times,
+    REQUEST_TIMEOUT_SECONDS,
+    compute_next_rotation,
+    parse_schedule,
+    select_period_or_schedule,
 )
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
-from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordWrong
+from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
-from strongroom_node.engines.database.root import ROTATE, SHOWN_SECONDS
-from strongroom_node.engines.database.statements import Statements, read
-from strongroom_node.engines.database.usernames import new_name
+from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
+from strongroom_node.engines.database.statements import StatementsField, parse_statements
+from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -48,7 +48,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "verify_connection": Bool("Whether to log in before anything is stored.", default=True),
     "password_policy": Text("Policy by which passwords are made."),
     "username_template": Text("Template of the names of users."),
-    "root_rotation_statements": Statements("Statements that change the password of the connection's own user."),
+    "root_rotation_statements": StatementsField("Statements that change the password of the connection's own user."),
     "tls_ca": Text("Certificates of authorities that the database is trusted by, in PEM."),
     "tls_certificate": Text("Certificate to show, in PEM."),
     "private_key": Text("Key of that certificate, in PEM.", secret=True),
@@ -80,7 +80,7 @@ FIELDS: Final[Mapping[str, Field]] = {
 
 REPLACED: Final = "rotate-root has replaced the password that was given last: only another one is taken"
 
-_SHOWN: Final = (
+_RESPONSE_FIELDS: Final = (
     "plugin_name",
     "allowed_roles",
     "password_policy",
@@ -93,17 +93,17 @@ _ROTATION_TIMES: Final = ("rotation_period", "rotation_schedule", "rotation_wind
 _DETAILS: Final = tuple(
     name
     for name in FIELDS
-    if name in Config.__struct_fields__ and name not in {*_SHOWN, "private_key", "root_rotation_statements"}
+    if name in Config.__struct_fields__ and name not in {*_RESPONSE_FIELDS, "private_key", "root_rotation_statements"}
 )
 
 
-def describe(config: Config) -> dict[str, Any]:
+def describe_connection(config: Config) -> dict[str, Any]:
     """Describe a connection, omitting passwords and private keys."""
     details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name == "connection_url"}
     if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     return {
-        **{name: getattr(config, name) for name in (*_SHOWN, *_ROTATION_TIMES)},
+        **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_TIMES)},
         "connection_details": {**with_whole_seconds(details), "username": config.username},
         "plugin_version": "",
         "rotation_policy": "",
@@ -111,15 +111,15 @@ def describe(config: Config) -> dict[str, Any]:
     }
 
 
-def decide(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
+def update_connection(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
     """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
-    config = with_one_kind_of_times(
+    config = select_period_or_schedule(
         apply_request_fields(before or Config(), request, **_split_certificate_and_key(request)), request
     )
-    plugin = registry.load(config.plugin_name)
+    plugin = registry.load_plugin(config.plugin_name)
     if not config.connection_url:
         raise BadRequest("error creating database object: connection_url cannot be empty")
-    url = plugin.read_url(config.connection_url)
+    url = plugin.parse_url(config.connection_url)
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
     given = config.root.given
@@ -130,10 +130,10 @@ def decide(before: Config | None, request: Request, *, may_decode: bool = True) 
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
         is_stored = config.root.given.password == given.password
-        if is_stored and plugin.read_url(before.connection_url).address.hosts != url.address.hosts:
+        if is_stored and plugin.parse_url(before.connection_url).address.hosts != url.address.hosts:
             raise BadRequest("hide_root was set: give the password too, since the stored one is sent to no other host")
-    read(config.root_rotation_statements, plugin.dialect)
-    new_name(config.username_template, plugin, "display", "role", 0.0)
+    parse_statements(config.root_rotation_statements, plugin.dialect)
+    generate_username(config.username_template, plugin, "display", "role", 0.0)
     return replace(config, connection_url=url.template)
 
 
@@ -171,40 +171,46 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
-    config, may_decode = decide(before, request), True
+    config, may_decode = update_connection(before, request), True
     engine.require_policy(config.password_policy)
-    schedule_of(config.rotation_schedule, config.rotation_window, engine.system.now())
-    database = engine.connected(name, config)
+    parse_schedule(config.rotation_schedule, config.rotation_window, engine.system.now())
+    database = engine.create_database_client(name, config)
     if config.verify_connection:
-        literal = decide(before, request, may_decode=False)
+        literal = update_connection(before, request, may_decode=False)
         try:
             await _verify_connection(database)
         except BadRequest:
             if literal.root == config.root:
                 raise
-            await _verify_connection(engine.connected(name, literal))  # earlier releases ignored disable_escaping
+            await _verify_connection(
+                engine.create_database_client(name, literal)
+            )  # earlier releases ignored disable_escaping
             may_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
-        config = decide(before, request, may_decode=may_decode)
+        config = update_connection(before, request, may_decode=may_decode)
         warnings = (
             [_warn_if_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
         )
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
             now = engine.system.now()
-            at = now + REQUEST_SECONDS if config.root.next else next_rotation(*config.rotation_times, now)
+            at = (
+                now + REQUEST_TIMEOUT_SECONDS
+                if config.root.next
+                else compute_next_rotation(*config.rotation_times, now)
+            )
             task = engine.system.task(ROTATE.name, name)
-            if before and before.root == config.root and task and task.at <= now + SHOWN_SECONDS:
+            if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
                 at = min(at or task.at, task.at)  # `root-creds` may have disclosed the password
             engine.system.schedule(tx, ROTATE.name, name, at, name)
     await tx.commit()
     await engine.system.retry_removals(name)
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is kept apart from it, and is not shown any more")
-    statements = read(config.root_rotation_statements, database.plugin.dialect)
+    statements = parse_statements(config.root_rotation_statements, database.plugin.dialect)
     warnings += check_statements("root_rotation_statements", statements)
-    if config.password_authentication not in {"", "scram-sha-256", SENT_AS_IT_IS}:
+    if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
@@ -217,15 +223,17 @@ def _warn_if_moved(before: Config | None, config: Config) -> str:
     if before is None:
         return ""
     try:
-        old, new = (registry.load(each.plugin_name).read_url(each.connection_url).address for each in (before, config))
+        old, new = (
+            registry.load_plugin(each.plugin_name).parse_url(each.connection_url).address for each in (before, config)
+        )
     except BadRequest:  # an earlier release accepted that URL, and this write may be the fix
         return ""
-    if not set(old.hosts).isdisjoint(new.hosts) or set(old.shown_hosts.split(",")) <= set(config.moved_from):
+    if not set(old.hosts).isdisjoint(new.hosts) or set(old.formatted_hosts.split(",")) <= set(config.moved_from):
         return ""
     return (
-        f"users that were made on {old.shown_hosts} will be removed from {new.shown_hosts} only: if the old server "
-        "stays in use, write its connection_url again and revoke their leases first; otherwise write "
-        f"moved_from={old.shown_hosts}"
+        f"users that were made on {old.formatted_hosts} will be removed from {new.formatted_hosts} only: "
+        "if the old server stays in use, write its connection_url again and revoke their leases first; otherwise write "
+        f"moved_from={old.formatted_hosts}"
     )
 
 
@@ -234,7 +242,7 @@ async def _verify_connection(database: Database) -> None:
     try:
         session = await database.log_in()
     except RequestError as error:
-        is_replaced = isinstance(error, PasswordWrong) and database.config.written
+        is_replaced = isinstance(error, PasswordRejected) and database.config.written
         reason = "; ".join([*error.messages, *([REPLACED] if is_replaced else [])])
     except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
         reason = f"its certificate is not trusted: {error.verify_message}"
@@ -244,7 +252,7 @@ async def _verify_connection(database: Database) -> None:
     else:
         await session.close()
         return
-    raise BadRequest(f"error creating database object: error verifying connection: {database.shown}: {reason}")
+    raise BadRequest(f"error creating database object: error verifying connection: {database.description}: {reason}")
 
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -261,8 +269,8 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
 
 async def _reset(engine: DatabaseEngine, request: Request) -> Response | None:
     """Close a connection's session and retry its pending revocations. The next operation reconnects."""
-    engine.database(CONFIGS.key(request), even_removed=True)
-    engine.forget(CONFIGS.key(request))
+    engine.get_database(CONFIGS.key(request), even_removed=True)
+    engine.evict_connection(CONFIGS.key(request))
     await engine.system.retry_removals(CONFIGS.key(request))
     return None
 
@@ -272,7 +280,7 @@ async def _reload(engine: DatabaseEngine, request: Request) -> Response | None:
     kind = request.fields["plugin_name"]
     names = [name for name, config in CONFIGS.all(engine.view).items() if config.plugin_name == kind]
     for name in names:
-        engine.forget(name)
+        engine.evict_connection(name)
         await engine.system.retry_removals(name)
     return Response(data={"connections": names, "count": len(names)})
 
@@ -281,7 +289,7 @@ PATHS = (
     *CONFIGS.paths(
         "config/{name}",
         fields=FIELDS,
-        describe=describe,
+        describe=describe_connection,
         write=_write,
         delete=_delete,
         has_create=True,

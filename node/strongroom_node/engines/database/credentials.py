@@ -7,13 +7,13 @@ from dataclasses import replace
 from operator import methodcaller
 from typing import Any, Final
 
-from strongroom_node.engines.database.database import REMOVAL_SECONDS, Database
+from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.plugins.port import Change, Removal, StatementRefused
-from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, forget_users, user_key
+from strongroom_node.engines.database.plugins.port import StatementRejected, UserChange, UserRemoval
+from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, build_user_key, delete_user_entries
 from strongroom_node.engines.database.roles import require_allowed
-from strongroom_node.engines.database.statements import read
-from strongroom_node.engines.database.usernames import new_name
+from strongroom_node.engines.database.statements import parse_statements
+from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Text
@@ -24,22 +24,22 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-LATER_SECONDS: Final = 5.0
+EXPIRY_GRACE_SECONDS: Final = 5.0
 """Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
 
-STEPS_MORE: Final = 2
+EXTRA_STEPS: Final = 2
 """Steps in addition to the statements: the idle time before them, and the commit."""
 
 AWAITED_STATEMENTS_MAX: Final = 16
 """Revoking an unfinished user delays other revocations, so it waits for at most this many statements, or runs twice."""
 
-AGAIN_SECONDS: Final = 600.0
+SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
 
 
-def expiration(at: float) -> str:
+def format_expiration(at: float) -> str:
     """Format a user's expiry time as Vault does for `{{expiration}}`, adding the grace period."""
-    return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(at + LATER_SECONDS))
+    return time.strftime("%Y-%m-%d %H:%M:%S+0000", time.gmtime(at + EXPIRY_GRACE_SECONDS))
 
 
 async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -47,30 +47,33 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
     name = ROLES.key(request)
     role, database = _require_allowed_role(engine, name)
     engine.system.connection(role.db_name).require()
-    server = await database.server()
+    server = await database.get_server_info()
 
     display_name = request.auth.display_name if request.auth else ""
     template = database.config.username_template
-    username, is_random = new_name(template, database.plugin, display_name, name, engine.system.now())
-    password, verifier = engine.new_user_password(role.credential_config, database.config)
+    username, is_random = generate_username(template, database.plugin, display_name, name, engine.system.now())
+    password, verifier = engine.generate_user_password(role.credential_config, database.config)
     internal = {**_build_revocation_data(name, role, username), "hosts": database.hosts}
     secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
-    count, seconds = len(read(role.creation_statements, database.plugin.dialect)), database.plugin.statement_seconds
+    count, seconds = (
+        len(parse_statements(role.creation_statements, database.plugin.dialect)),
+        database.plugin.statement_seconds,
+    )
     may_outlast = server.may_outlast or count > AWAITED_STATEMENTS_MAX
     intent = engine.system.intend(
         request,
         secret,
         system=role.db_name,
-        wait_seconds=seconds * (min(count, AWAITED_STATEMENTS_MAX) + STEPS_MORE),
-        again_seconds=max(AGAIN_SECONDS, seconds * count) if may_outlast else 0.0,
+        wait_seconds=seconds * (min(count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
+        again_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, seconds * count) if may_outlast else 0.0,
     )
-    mark = engine.mark + intent.lease_id
+    mark = engine.mark_prefix + intent.lease_id
     if not is_random:
         secret.internal["mark"] = mark  # another user may have the same name
         secret.internal["lease"] = intent.lease_id
-    values = {"name": username, "password": password, "expiration": expiration(intent.expire_time)}
+    values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
 
-    key = user_key(role.db_name, username)
+    key = build_user_key(role.db_name, username)
 
     def require_free(source: StorageView | Transaction) -> None:
         if source.get(key) is not None:
@@ -86,28 +89,34 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
     # Storing the intent and any remaining hashing take milliseconds, so they overlap with the start of the change.
     creation = asyncio.ensure_future(_build_creation(engine, database, role, values, verifier))
     stored = asyncio.ensure_future(intent.begin(note))
-    await _create_user(database, intent, creation, stored, mark, lambda tx: forget_users(tx, role.db_name, [username]))
+    await _create_user(
+        database, intent, creation, stored, mark, lambda tx: delete_user_entries(tx, role.db_name, [username])
+    )
     secret.internal.pop("mark", None)
     answer = await intent.settle({"password": password, "username": username})
-    if await engine.takes_verifier(database):
-        engine.make_next_password()
+    if await engine.uses_scram_verifier(database):
+        engine.precompute_next_password()
     return answer
 
 
 async def _build_creation(
     engine: DatabaseEngine, database: Database, role: Role, values: dict[str, str], verifier: str
-) -> Change:
+) -> UserChange:
     """Build the creation statements, and the rollback statements for a partial failure."""
     dialect = database.plugin.dialect
-    change = await engine.filled(database, read(role.creation_statements, dialect), values, verifier)
-    rollback = await engine.filled(database, read(role.rollback_statements, dialect), {"name": values["name"]})
+    change = await engine.render_statements(
+        database, parse_statements(role.creation_statements, dialect), values, verifier
+    )
+    rollback = await engine.render_statements(
+        database, parse_statements(role.rollback_statements, dialect), {"name": values["name"]}
+    )
     return replace(change, rollback=rollback.statements)
 
 
 async def _create_user(
     database: Database,
     intent: Intent,
-    creation: asyncio.Future[Change],
+    creation: asyncio.Future[UserChange],
     stored: asyncio.Future[None],
     mark: str,
     forget: Write,
@@ -119,18 +128,18 @@ async def _create_user(
     """
     is_sent = False
     try:
-        async with database.change() as ask:
+        async with database.open_change() as ask:
             change = await creation
-            await ask("draft", lambda session: session.draft(change, mark))
+            await ask("draft", lambda session: session.prepare_user(change, mark))
             await stored
             await intent.check()
             is_sent = True
-            await ask("make", lambda session: session.make(change, mark))
+            await ask("make", lambda session: session.create_user(change, mark))
     except RequestError as error:
-        if not is_sent or isinstance(error, StatementRefused):
+        if not is_sent or isinstance(error, StatementRejected):
             await asyncio.gather(creation, stored, return_exceptions=True)  # the write may still be in flight
             await intent.drop(forget)
-        if isinstance(error, StatementRefused):
+        if isinstance(error, StatementRejected):
             text = "; ".join(error.messages)
             raise BadRequest(format_multierror(f"failed to execute query: {text}")) from None
         raise
@@ -141,9 +150,9 @@ def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Data
     role = ROLES.get(engine.view, name)
     if role is None:
         raise BadRequest(f"unknown role: {name}")
-    database = engine.database(role.db_name)
+    database = engine.get_database(role.db_name)
     require_allowed(name, database.config)
-    if not read(role.creation_statements, database.plugin.dialect):
+    if not parse_statements(role.creation_statements, database.plugin.dialect):
         raise BadRequest(format_multierror("empty creation statements"))
     return role, database
 
@@ -179,13 +188,13 @@ async def _renew(engine: DatabaseEngine, request: Request) -> Response | None:
 async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: float) -> None:
     """Update the user's expiry time in the database."""
     data = request.secret_data
-    role, database = _find_user_role(engine, data), engine.database(data["db_name"], even_removed=True)
+    role, database = _find_user_role(engine, data), engine.get_database(data["db_name"], even_removed=True)
     given = () if role is None else role.renew_statements
-    statements = read(given or [database.plugin.renew_statement], database.plugin.dialect)
+    statements = parse_statements(given or [database.plugin.renew_statement], database.plugin.dialect)
     if statements:
-        values = {"name": data["username"], "expiration": expiration(expire_time)}
-        change = await engine.filled(database, statements, values)
-        async with database.change() as ask:
+        values = {"name": data["username"], "expiration": format_expiration(expire_time)}
+        change = await engine.render_statements(database, statements, values)
+        async with database.open_change() as ask:
             await ask("renew", lambda session: session.run(change))
 
 
@@ -203,7 +212,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for request in requests:
         by_connection.setdefault(request.secret_data["db_name"], []).append(request.secret_data)
     for connection, users in by_connection.items():
-        database = engine.database(connection, even_removed=True)
+        database = engine.get_database(connection, even_removed=True)
         batch = []
         for user in users:
             if not (user.get("mark") or _is_owned_by_lease(engine.view, connection, user)):
@@ -218,12 +227,12 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
 
 
 async def _remove_batch(
-    engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], Removal]]
+    engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], UserRemoval]]
 ) -> None:
-    async with database.change(REMOVAL_SECONDS) as ask:
+    async with database.open_change(REVOCATION_TIMEOUT_SECONDS) as ask:
         for user, _ in batch:
             username = user["username"]
-            is_unrevoked = engine.view.get(user_key(connection, username)) is not None
+            is_unrevoked = engine.view.get(build_user_key(connection, username)) is not None
             if (
                 _has_moved(database, user)
                 and is_unrevoked
@@ -234,9 +243,9 @@ async def _remove_batch(
                     f"{username} was created on {hosts} and is not on {','.join(database.hosts)}: restore the old "
                     f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
                 )
-        await ask("remove", lambda session: session.remove([removal for _, removal in batch]))
+        await ask("remove", lambda session: session.delete_users([removal for _, removal in batch]))
     with engine.view.transaction() as tx:
-        forget_users(
+        delete_user_entries(
             tx, connection, [user["username"] for user, _ in batch if _is_owned_by_lease(tx, connection, user)]
         )
     await tx.commit()
@@ -253,16 +262,16 @@ def _is_owned_by_lease(source: StorageView | Transaction, connection: str, user:
     Another lease may have reused the name if the node stopped right after it removed the user.
     """
     lease_id = user.get("lease")
-    return lease_id is None or source.get(user_key(connection, user["username"])) == lease_id.encode()
+    return lease_id is None or source.get(build_user_key(connection, user["username"])) == lease_id.encode()
 
 
-async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> Removal:
+async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[str, Any]) -> UserRemoval:
     role = _find_user_role(engine, user)
     given = user["revocation_statements"] if role is None else role.revocation_statements
-    statements = read(given, database.plugin.dialect)
-    change = await engine.filled(database, statements, {"name": user["username"]})
+    statements = parse_statements(given, database.plugin.dialect)
+    change = await engine.render_statements(database, statements, {"name": user["username"]})
     config = database.config
-    return Removal(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
+    return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
 
 
 USER: Final = SecretType("creds", _revoke_user, _renew, _revoke_users, _extend_expiry)

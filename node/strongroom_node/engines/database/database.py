@@ -7,12 +7,12 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final, Protocol, TypeVar
 
 from strongroom_node.engines.database.plugins.port import (
-    Address,
     ConnectionLimitReached,
-    Plugin,
-    Server,
-    Session,
-    StatementRefused,
+    DatabaseAddress,
+    DatabasePlugin,
+    DatabaseSession,
+    ServerInfo,
+    StatementRejected,
 )
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.connections import Connection
@@ -21,19 +21,19 @@ from strongroom_node.sdk.rotation import Account
 
 T = TypeVar("T")
 
-ANSWER_SECONDS: Final = 10.0
+REQUEST_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a client request's database work, including the wait for the session."""
-REMOVAL_SECONDS: Final = 50.0
+REVOCATION_TIMEOUT_SECONDS: Final = 50.0
 """Timeout for revocations, which no client waits for. The lease store allows them one minute."""
-LOGIN_SECONDS: Final = 5.0
-IDLE_SECONDS: Final = 60.0
+LOGIN_TIMEOUT_SECONDS: Final = 5.0
+IDLE_TIMEOUT_SECONDS: Final = 60.0
 """An idle session is closed after this time."""
 
 
-class Ask(Protocol):
+class OperationRunner(Protocol):
     """A callable that runs one operation on a change's session. `operation` is the label for metrics."""
 
-    async def __call__(self, operation: str, work: Callable[[Session], Awaitable[T]]) -> T:
+    async def __call__(self, operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
         """Run `work` on the session and return its result."""
 
 
@@ -43,7 +43,9 @@ class Database:
     Concurrent changes would conflict: in PostgreSQL, two simultaneous `GRANT`s on one table fail.
     """
 
-    def __init__(self, config: Config, plugin: Plugin, address: Address, connection: Callable[[], Connection]) -> None:
+    def __init__(
+        self, config: Config, plugin: DatabasePlugin, address: DatabaseAddress, connection: Callable[[], Connection]
+    ) -> None:
         """Initialize without connecting. `connection` returns the node's health record for the database."""
         self.config = config
         self.plugin = plugin
@@ -51,30 +53,30 @@ class Database:
         self._connection = connection
         self._turn = asyncio.Lock()
         self._check = asyncio.Lock()  # serializes test logins, so at most two sessions are open
-        self._server: Server | None = None
-        self._session: Session | None = None
+        self._server: ServerInfo | None = None
+        self._session: DatabaseSession | None = None
         self._opened_at = self._used_at = 0.0
         self._is_closed = False
 
     @property
-    def shown(self) -> str:
+    def description(self) -> str:
         """Return the user, database and hosts, for error messages."""
-        return f"user={self.config.username} database={self._address.database}: {self._address.shown_hosts}"
+        return f"user={self.config.username} database={self._address.database}: {self._address.formatted_hosts}"
 
     @property
     def hosts(self) -> list[str]:
         """Return the servers of the connection URL, as `host:port`."""
         return [f"{host}:{port}" for host, port in self._address.hosts]
 
-    async def server(self) -> Server:
+    async def get_server_info(self) -> ServerInfo:
         """Return the server's properties from the last login, logging in first if necessary."""
         if self._server is None:
-            async with self._lock_session(ANSWER_SECONDS) as deadline:
+            async with self._lock_session(REQUEST_TIMEOUT_SECONDS) as deadline:
                 self._server = (self._session or await self._open_session(deadline)).server
         return self._server
 
     @asynccontextmanager
-    async def change(self, seconds: float = ANSWER_SECONDS) -> AsyncIterator[Ask]:
+    async def open_change(self, seconds: float = REQUEST_TIMEOUT_SECONDS) -> AsyncIterator[OperationRunner]:
         """Begin a change. The database aborts it if the session is idle for a few seconds.
 
         Raises Unavailable if no session is free in time, and SystemUnreachable or SystemRejected if the login fails.
@@ -82,8 +84,8 @@ class Database:
         async with self._lock_session(seconds) as deadline:
             session = await self._begin_change(deadline)
 
-            async def ask(operation: str, work: Callable[[Session], Awaitable[T]]) -> T:
-                return await self._ask(operation, deadline, work(session))
+            async def ask(operation: str, work: Callable[[DatabaseSession], Awaitable[T]]) -> T:
+                return await self._run_operation(operation, deadline, work(session))
 
             yield ask
 
@@ -99,7 +101,7 @@ class Database:
                 raise Unavailable(f"the database has too much to do: no turn within {seconds:.0f} s") from None
         try:
             yield deadline
-        except StatementRefused:
+        except StatementRejected:
             raise
         except BaseException:
             self._drop()  # a change may still be open on the server
@@ -110,36 +112,36 @@ class Database:
                 self._drop()
             self._turn.release()
 
-    async def _ask(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
+    async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
         with self._connection().asking(operation):
             async with asyncio.timeout_at(deadline):
                 return await work
 
     # --- the session
 
-    async def _begin_change(self, deadline: float) -> Session:
+    async def _begin_change(self, deadline: float) -> DatabaseSession:
         """Begin a change and return its session. A disconnected or read-only session is replaced."""
         if self._session is not None and not self._is_session_expired():
             try:
-                async with asyncio.timeout(LOGIN_SECONDS):
+                async with asyncio.timeout(LOGIN_TIMEOUT_SECONDS):
                     if await self._session.begin():
                         return self._session
-            except (OSError, Unavailable, StatementRefused):
+            except (OSError, Unavailable, StatementRejected):
                 pass  # the new session will report the cause
         session = await self._open_session(deadline)
-        if not await self._ask("login", deadline, session.begin()):
+        if not await self._run_operation("login", deadline, session.begin()):
             raise SystemUnreachable("the database takes no writes")
         return session
 
-    async def _open_session(self, deadline: float) -> Session:
+    async def _open_session(self, deadline: float) -> DatabaseSession:
         """Open a new session to replace the current one."""
         self._drop()
-        self._session = await self._ask("login", deadline, self.log_in())
+        self._session = await self._run_operation("login", deadline, self.log_in())
         self._server = self._session.server
         self._opened_at = time.monotonic()
         return self._session
 
-    async def log_in(self) -> Session:
+    async def log_in(self) -> DatabaseSession:
         """Log in as the root user, trying the pending password too during a rotation. Raises as `connect` does."""
         root = self.config.root
         try:
@@ -149,9 +151,9 @@ class Database:
                 raise
             return await self.connect(Account(username=root.given.username, password=root.next))
 
-    async def connect(self, account: Account) -> Session:
+    async def connect(self, account: Account) -> DatabaseSession:
         """Open a separate session. Raises OSError, SystemUnreachable or SystemRejected."""
-        async with asyncio.timeout(LOGIN_SECONDS):
+        async with asyncio.timeout(LOGIN_TIMEOUT_SECONDS):
             return await self.plugin.connect(self._address, account.username, account.password, self.config.tls)
 
     async def try_login(self, account: Account) -> str:
@@ -178,14 +180,18 @@ class Database:
 
     def _drop(self) -> None:
         if self._session is not None:
-            self._session.drop()
+            self._session.abort()
             self._session = None
 
     # --- closing
 
-    async def rest(self) -> None:
-        """Close the session if it has been idle for `IDLE_SECONDS`."""
-        if self._session is not None and time.monotonic() > self._used_at + IDLE_SECONDS and not self._turn.locked():
+    async def close_if_idle(self) -> None:
+        """Close the session if it has been idle for `IDLE_TIMEOUT_SECONDS`."""
+        if (
+            self._session is not None
+            and time.monotonic() > self._used_at + IDLE_TIMEOUT_SECONDS
+            and not self._turn.locked()
+        ):
             async with self._turn:
                 session, self._session = self._session, None
                 if session is not None:

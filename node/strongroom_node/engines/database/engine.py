@@ -10,20 +10,20 @@ import msgspec
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.plugins import registry
-from strongroom_node.engines.database.plugins.port import Change
-from strongroom_node.engines.database.plugins.scram import scram_verifier
+from strongroom_node.engines.database.plugins.port import UserChange
+from strongroom_node.engines.database.plugins.scram import compute_scram_verifier
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
-from strongroom_node.engines.database.statements import Statement, read
+from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, format_multierror
 from strongroom_node.sdk.rotation import Account, Passwords
 from strongroom_node.sdk.running import BackgroundTasks
 
-SENT_AS_IT_IS: Final = "password"
+PLAINTEXT_AUTHENTICATION: Final = "password"
 """The `password_authentication` value that sends the password itself instead of a SCRAM verifier."""
 
 
-class NotConfigured(BadRequest):
+class ConnectionNotConfigured(BadRequest):
     """No connection with the requested name exists."""
 
 
@@ -43,37 +43,37 @@ class DatabaseEngine(Engine):
         """Static roles whose connection is missing or no longer allows them, with the reason that was logged."""
 
     @property
-    def mark(self) -> str:
+    def mark_prefix(self) -> str:
         """Return the prefix of user marks; the lease ID follows it. Other mounts may share the database."""
         return f"strongroom {self.mount.accessor} lease "
 
-    def config(self, name: str, *, even_removed: bool = False) -> Config:
-        """Return a connection's configuration. Raises NotConfigured for an unknown name."""
+    def get_config(self, name: str, *, even_removed: bool = False) -> Config:
+        """Return a connection's configuration. Raises ConnectionNotConfigured for an unknown name."""
         config = CONFIGS.get(self.view, name)
         if config is None and even_removed:
             config = REMOVED.get(self.view, name)
         if config is None:
-            self.forget(name)
-            raise NotConfigured(format_multierror(f'failed to find entry for connection with name: "{name}"'))
+            self.evict_connection(name)
+            raise ConnectionNotConfigured(format_multierror(f'failed to find entry for connection with name: "{name}"'))
         return config
 
-    def database(self, name: str, *, even_removed: bool = False) -> Database:
+    def get_database(self, name: str, *, even_removed: bool = False) -> Database:
         """Return the cached `Database` of a connection. Raises BadRequest for an unknown name."""
-        config = self.config(name, even_removed=even_removed)
+        config = self.get_config(name, even_removed=even_removed)
         known = self._databases.get(name)
         if known is None or known[0] != _extract_session_config(config):
-            self.forget(name)
-            known = _extract_session_config(config), self.connected(name, config)
+            self.evict_connection(name)
+            known = _extract_session_config(config), self.create_database_client(name, config)
             self._databases[name] = known
         known[1].config = config
         if self._is_closed:
-            self.forget(name)  # it serves this request and then closes
+            self.evict_connection(name)  # it serves this request and then closes
         return known[1]
 
-    def connected(self, name: str, config: Config) -> Database:
+    def create_database_client(self, name: str, config: Config) -> Database:
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
-        plugin = registry.load(config.plugin_name)
-        address = plugin.read_url(config.connection_url).address
+        plugin = registry.load_plugin(config.plugin_name)
+        address = plugin.parse_url(config.connection_url).address
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
     # --- helpers for request handlers
@@ -89,26 +89,26 @@ class DatabaseEngine(Engine):
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
         """Parse statements in a thread, so that `read` finds them cached. The largest take a tenth of a second."""
         if texts:
-            await self.system.run_blocking(read, texts, registry.load(plugin_name).dialect)
+            await self.system.run_blocking(parse_statements, texts, registry.load_plugin(plugin_name).dialect)
 
-    def new_password(self, credential_config: Mapping[str, str], config: Config) -> str:
+    def generate_password(self, credential_config: Mapping[str, str], config: Config) -> str:
         """Generate a password under the role's password policy, or else the connection's."""
         return self.system.generate_password(credential_config.get("password_policy", "") or config.password_policy)
 
-    def new_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
+    def generate_user_password(self, credential_config: Mapping[str, str], config: Config) -> tuple[str, str]:
         """Return a password for a new user, and its SCRAM verifier if one was precomputed."""
         is_usual = not (credential_config.get("password_policy") or config.password_policy)
         if is_usual and self._next is not None:
             made, self._next = self._next, None
             return made
-        return self.new_password(credential_config, config), ""
+        return self.generate_password(credential_config, config), ""
 
-    async def takes_verifier(self, database: Database) -> bool:
+    async def uses_scram_verifier(self, database: Database) -> bool:
         """Return whether the database is sent a SCRAM verifier instead of the password."""
-        is_sent = database.config.password_authentication == SENT_AS_IT_IS
-        return not is_sent and (await database.server()).takes_verifier
+        is_sent = database.config.password_authentication == PLAINTEXT_AUTHENTICATION
+        return not is_sent and (await database.get_server_info()).takes_verifier
 
-    def make_next_password(self) -> None:
+    def precompute_next_password(self) -> None:
         """Generate and hash the next user's password in the background."""
         if self._next is None and "hashing" not in self._running and not self._is_closed:
             self._running.begin("hashing", self._hash_next_password())
@@ -116,36 +116,36 @@ class DatabaseEngine(Engine):
     async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")
         with suppress(RequestError):  # the thread pool's queue is full
-            self._next = password, await self.system.run_blocking(scram_verifier, password)
+            self._next = password, await self.system.run_blocking(compute_scram_verifier, password)
 
-    def rotating(self, name: str) -> asyncio.Lock:
+    def get_rotation_lock(self, name: str) -> asyncio.Lock:
         """Return the lock for a rotation, which a request and a scheduled task may start concurrently."""
         return self._rotating.setdefault(name, asyncio.Lock())
 
-    async def filled(
+    async def render_statements(
         self,
         database: Database,
         statements: Sequence[Statement],
         values: dict[str, str],
         verifier: str = "",
-    ) -> Change:
+    ) -> UserChange:
         """Fill in a user's statements. A server that stores SCRAM verifiers gets a verifier instead of the password.
 
         `verifier` is the password's precomputed verifier, if any.
         """
         password = values.get("password", "")
-        if not (password and await self.takes_verifier(database)):
+        if not (password and await self.uses_scram_verifier(database)):
             verifier = ""
         elif not verifier:
-            verifier = await self.system.run_blocking(scram_verifier, password)
+            verifier = await self.system.run_blocking(compute_scram_verifier, password)
         texts = database.plugin.fill(statements, {**values, "username": values["name"]}, verifier)
         written = "\n".join(statement.text for statement in statements)
         commands = tuple(statement.command for statement in statements)
-        return Change(values["name"], texts, written, (password, verifier), commands=commands)
+        return UserChange(values["name"], texts, written, (password, verifier), commands=commands)
 
     # --- closing
 
-    def forget(self, name: str) -> None:
+    def evict_connection(self, name: str) -> None:
         """Evict a connection from the cache and close its session. The next change reconnects."""
         known = self._databases.pop(name, None)
         if known is not None:
@@ -155,12 +155,12 @@ class DatabaseEngine(Engine):
         """Close all sessions."""
         self._is_closed = True
         for name in list(self._databases):
-            self.forget(name)
+            self.evict_connection(name)
 
-    async def rest(self) -> None:
+    async def close_idle_sessions(self) -> None:
         """Close idle sessions."""
         for _, database in list(self._databases.values()):
-            await database.rest()
+            await database.close_if_idle()
 
 
 def _extract_session_config(config: Config) -> Config:

@@ -109,13 +109,13 @@ class DollarQuoted:
     """The content of a dollar-quoted string."""
 
     tag: str
-    pieces: tuple["Piece", ...]
+    pieces: tuple["Fragment", ...]
 
 
-Piece = str | Placeholder | DollarQuoted
+Fragment = str | Placeholder | DollarQuoted
 
 
-def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Piece, ...]]]:
+def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Fragment, ...]]]:
     """Return each statement's beginning without comments, and its pieces. Raises StatementInvalid."""
     scanner = _Scanner(text, dialect, depth=0)
     scanner.scan()
@@ -127,15 +127,15 @@ class _Scanner:
     """Scans one text from left to right. Dollar-quoted code gets a scanner of its own, which accepts any text."""
 
     def __init__(self, text: str, dialect: Dialect, *, depth: int) -> None:
-        self.statements: list[tuple[str, tuple[Piece, ...]]] = []
+        self.statements: list[tuple[str, tuple[Fragment, ...]]] = []
         self._text = text
         self._dialect = dialect
         self._depth = depth
-        self._pieces: list[Piece] = []
+        self._pieces: list[Fragment] = []
         self._head = self._tail = ""
         """The first and the last code of the current statement."""
 
-    def scan(self) -> list[Piece]:
+    def scan(self) -> list[Fragment]:
         """Scan the whole text, and return the pieces after the last complete statement."""
         position = 0
         while token := self._dialect.tokens.search(self._text, position):
@@ -160,7 +160,7 @@ class _Scanner:
             case "line" | "block":
                 end = token.end() if token.lastgroup == "line" else self._find_comment_end(token.end())
                 self._pieces.append(self._text[token.start() : end])
-                self._remember(" ")
+                self._record_context(" ")
                 return end
             case "placeholder":
                 self._add_content(token[0], "", has_escapes=False)
@@ -205,11 +205,11 @@ class _Scanner:
             self._pieces = _Scanner(body, self._dialect, depth=self._depth + 1).scan()
         else:
             self._pieces = []
-            self._remember(tag)
+            self._record_context(tag)
             self._add_content(body, "$", has_escapes=False)
         outer_pieces.append(DollarQuoted(tag, tuple(self._pieces)))
         self._pieces = outer_pieces
-        self._remember(tag)
+        self._record_context(tag)
         return end + len(tag)
 
     def _is_code(self, body: str) -> bool:
@@ -235,15 +235,15 @@ class _Scanner:
             is_whole = content[position : position + 1] in {"", "'"}
             is_role_password = is_password and is_whole and bool(_ROLE_STATEMENT.search(self._tail))
             self._pieces.append(Placeholder(found[0][2:-2], quote, has_escapes, is_password, is_role_password))
-            self._remember("?")
+            self._record_context("?")
         self._add_code(content[position:])
 
     def _add_code(self, code: str) -> None:
         if code:
             self._pieces.append(code)
-            self._remember(code)
+            self._record_context(code)
 
-    def _remember(self, code: str) -> None:
+    def _record_context(self, code: str) -> None:
         if len(self._head) < CONTEXT_CHARACTERS:
             self._head = (self._head + code).lstrip()[:CONTEXT_CHARACTERS]
         self._tail = (self._tail + code)[-CONTEXT_CHARACTERS:]

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRefused
-from strongroom_node.engines.database.statements import read
+from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRejected
+from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Struct
 from strongroom_node.sdk.request import Request
@@ -17,18 +17,18 @@ from strongroom_node.sdk.schedules import Schedule, ScheduleInvalid, read_schedu
 
 PERIOD_SECONDS_MIN: Final = 5
 
-REQUEST_SECONDS: Final = 60.0
+REQUEST_TIMEOUT_SECONDS: Final = 60.0
 """Upper bound on a rotation request. If the node fails during the request, a task resumes after this delay."""
 
 
-class OutcomeUnknown(BadRequest):
+class RotationOutcomeUnknown(BadRequest):
     """The user may have the old or the new password, so the record that holds both must stay."""
 
 
-Store = Callable[[Passwords, Passwords], Awaitable[None]]
+StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
 
 
-class Rotation:
+class PasswordRotation:
     """Implements `sdk.rotation.Keeper` for the users of one database.
 
     A password that the database may have is never discarded. A failed login does not show that the password is wrong:
@@ -41,7 +41,7 @@ class Rotation:
         database: Database,
         statements: Sequence[str],
         policy: Mapping[str, str],
-        store: Store,
+        store: StorePasswords,
     ) -> None:
         """Prepare a rotation. Empty `statements` select the plugin's default; `store` writes the record."""
         self.warning = ""
@@ -50,7 +50,7 @@ class Rotation:
         self._engine = engine
         self._database = database
         plugin = database.plugin
-        self._statements = read(statements or [plugin.password_statement], plugin.dialect)
+        self._statements = parse_statements(statements or [plugin.password_statement], plugin.dialect)
         self._policy = policy
         self._is_resumed = self._was_set = False
         self._refusal = ""
@@ -70,7 +70,7 @@ class Rotation:
 
     def make_password(self) -> str:
         """Generate a password by the role's policy, or else the connection's."""
-        return self._engine.new_password(self._policy, self._database.config)
+        return self._engine.generate_password(self._policy, self._database.config)
 
     async def store(self, before: Passwords, after: Passwords) -> None:
         """Store the record."""
@@ -80,9 +80,9 @@ class Rotation:
         """Change the password through the connection's own user."""
         try:
             await self._run_statements(username, password)
-        except (StatementRefused, PartlyApplied) as error:
+        except (StatementRejected, PartlyApplied) as error:
             self._refusal = "; ".join(error.messages)
-            if isinstance(error, StatementRefused) and not self._is_resumed:
+            if isinstance(error, StatementRejected) and not self._is_resumed:
                 raise PasswordRefused from None
             # Earlier statements, or an earlier attempt, may have set the password.
             has_old_password = await self._has_old_password()
@@ -107,7 +107,7 @@ class Rotation:
             # The statements changed another account, or a pooler has its own copy of the old password.
             try:
                 await self._run_statements(username, self._old.password)
-            except (StatementRefused, PartlyApplied):
+            except (StatementRejected, PartlyApplied):
                 raise _build_unknown_outcome_error(failure) from None
             self._refusal = f"only the old password logs in, so it stays; check the rotation statements: {failure}"
             raise PasswordRefused
@@ -119,20 +119,22 @@ class Rotation:
         return bool(self._old.password) and not await self._database.try_login(self._old)
 
     async def _run_statements(self, username: str, password: str) -> None:
-        change = await self._engine.filled(self._database, self._statements, {"name": username, "password": password})
-        async with self._database.change() as ask:
+        change = await self._engine.render_statements(
+            self._database, self._statements, {"name": username, "password": password}
+        )
+        async with self._database.open_change() as ask:
             await self._engine.system.require_active()
             await ask("rotate", lambda session: session.run(change))
 
 
-def _build_unknown_outcome_error(cause: str) -> OutcomeUnknown:
-    return OutcomeUnknown(
+def _build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:
+    return RotationOutcomeUnknown(
         f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
         "stored until a retry succeeds"
     )
 
 
-def with_one_kind_of_times(record: Struct, request: Request) -> Struct:
+def select_period_or_schedule(record: Struct, request: Request) -> Struct:
     """Clear the period if the request sets a schedule, and vice versa. Raises BadRequest if it sets both."""
     schedule, period = request.get("rotation_schedule", ""), request.get("rotation_period", 0.0)
     if schedule and period:
@@ -144,7 +146,7 @@ def with_one_kind_of_times(record: Struct, request: Request) -> Struct:
     return record
 
 
-def schedule_of(line: str, window: float, now: float) -> Schedule | None:
+def parse_schedule(line: str, window: float, now: float) -> Schedule | None:
     """Parse a cron expression, or return None if it is empty. Raises BadRequest."""
     try:
         return read_schedule(line, window, now) if line else None
@@ -152,7 +154,7 @@ def schedule_of(line: str, window: float, now: float) -> Schedule | None:
         raise BadRequest(str(error)) from None
 
 
-def next_window(line: str, window: float, passwords: Passwords, now: float) -> float | None:
+def find_next_window(line: str, window: float, passwords: Passwords, now: float) -> float | None:
     """Return the next scheduled time if the window is closed, or None if the rotation may run now or has begun."""
     if not line or passwords.next:
         return None
@@ -160,7 +162,7 @@ def next_window(line: str, window: float, passwords: Passwords, now: float) -> f
     return None if schedule.is_open(now) else schedule.next_time(now)
 
 
-def next_rotation(period: float, line: str, window: float, now: float) -> float:
+def compute_next_rotation(period: float, line: str, window: float, now: float) -> float:
     """Return the time of the next rotation in Unix seconds; 0 means never."""
     if line:
         return Schedule(line, window).next_time(now)

@@ -72,13 +72,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def was_replaced(self, password: str) -> bool:
         """Return whether this is the last operator-provided password and a rotation has replaced it."""
-        return hmac.compare_digest(self.written, salted(password, self.written[:SALT_BYTES]))
+        return hmac.compare_digest(self.written, hash_with_salt(password, self.written[:SALT_BYTES]))
 
-    def rotated(self, root: Passwords) -> "Config":
+    def with_rotation_step(self, root: Passwords) -> "Config":
         """Return the configuration after one step of a root rotation."""
         written = self.written
         if not written and root.given != self.root.given:
-            written = salted(self.root.given.password, random_bytes(SALT_BYTES))
+            written = hash_with_salt(self.root.given.password, random_bytes(SALT_BYTES))
         return msgspec.structs.replace(self, root=root, written=written)
 
     def __repr__(self) -> str:
@@ -86,7 +86,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Config {self.plugin_name}>"
 
 
-def salted(password: str, salt: bytes) -> bytes:
+def hash_with_salt(password: str, salt: bytes) -> bytes:
     """Return the salt followed by the password's salted digest."""
     return salt + hmac.digest(salt, password.encode(errors="replace"), "sha256")
 
@@ -145,14 +145,14 @@ ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 STATIC: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
 
 
-def user_key(connection: str, username: str) -> str:
+def build_user_key(connection: str, username: str) -> str:
     """Return the storage key of a user's lease ID. The username is percent-encoded, so it may have any characters."""
     return f"{USERS}{connection}/{quote(username, safe='')}"
 
 
-def forget_users(tx: Transaction, connection: str, usernames: Iterable[str]) -> None:
+def delete_user_entries(tx: Transaction, connection: str, usernames: Iterable[str]) -> None:
     """Delete the entries of revoked users, and a deleted connection's record along with its last user."""
     for username in usernames:
-        tx.delete(user_key(connection, username))
+        tx.delete(build_user_key(connection, username))
     if REMOVED.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):
         tx.delete(REMOVED.folder + connection)

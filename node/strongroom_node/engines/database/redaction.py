@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-HIDDEN: Final = "[…]"
+REDACTED: Final = "[…]"
 CHARACTERS_MAX: Final = 512
 MESSAGE_CHARACTERS_MAX: Final = 4096
 """Longer messages are redacted entirely, because the search for quotes takes quadratic time."""
@@ -12,15 +12,15 @@ _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 
 
-def cleaned(message: str, written: str, known: Collection[str], secrets: Collection[str]) -> str:
+def redact_message(message: str, written: str, known: Collection[str], secrets: Collection[str]) -> str:
     """Redact secrets, and every quoted word that is neither in `written` nor in `known`.
 
     `written` is the operator's statement text, and `secrets` are the substituted values.
     """
     for secret in sorted(filter(None, secrets), key=len, reverse=True):
-        message = message.replace(secret, HIDDEN)
+        message = message.replace(secret, REDACTED)
     if len(message) > MESSAGE_CHARACTERS_MAX:
-        return HIDDEN
+        return REDACTED
     near = _NEAR.search(message)
     if near is not None:
         return (message[: near.end(1)] + _truncate_at_value(near[2], written) + near[3])[:CHARACTERS_MAX]
@@ -28,7 +28,7 @@ def cleaned(message: str, written: str, known: Collection[str], secrets: Collect
     def shown(found: re.Match[str]) -> str:
         word = found[1] if found[1] is not None else found[2]
         mark = found[0][0]
-        return found[0] if word in known or word in written or HIDDEN in word else f"{mark}{HIDDEN}{mark}"
+        return found[0] if word in known or word in written or REDACTED in word else f"{mark}{REDACTED}{mark}"
 
     return _QUOTED.sub(shown, message)[:CHARACTERS_MAX]
 
@@ -39,4 +39,4 @@ def _truncate_at_value(rest: str, written: str) -> str:
     while low < high:
         middle = (low + high + 1) // 2
         low, high = (middle, high) if rest[:middle] in written else (low, middle - 1)
-    return rest if low == len(rest) else rest[:low] + HIDDEN
+    return rest if low == len(rest) else rest[:low] + REDACTED

@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_node.engines.database.statements import PLACEHOLDERS, Statement
 
-UNKNOWN_PLACEHOLDERS_SHOWN: Final = 4
+UNKNOWN_PLACEHOLDERS_LISTED_MAX: Final = 4
 
 REASSIGN_WARNING: Final = (
     "functions, views and triggers that a revoked user created will run with the privileges of reassign_to: "
@@ -26,7 +26,7 @@ _TO: Final = re.compile(r"\bTO\b", re.IGNORECASE)
 _FILE_NAME: Final = re.compile(r"\s*+[\w./~-]++\s*+")
 
 
-def grants_on_all(statement: str) -> bool:
+def is_schema_wide_grant(statement: str) -> bool:
     """Return whether a statement grants privileges on all tables, or other objects, of a schema."""
     on_all = _ON_ALL.search(statement)
     return on_all is not None and _TO.search(statement, on_all.end()) is not None
@@ -35,7 +35,7 @@ def grants_on_all(statement: str) -> bool:
 def check_statements(field: str, statements: Sequence[Statement]) -> Iterator[str]:
     """Yield warnings about the statements of one field."""
     names = {placeholder.name for statement in statements for placeholder in statement.placeholders}
-    if unknown := sorted(names.difference(PLACEHOLDERS))[:UNKNOWN_PLACEHOLDERS_SHOWN]:
+    if unknown := sorted(names.difference(PLACEHOLDERS))[:UNKNOWN_PLACEHOLDERS_LISTED_MAX]:
         yield (
             f"{field} has the unknown placeholder {_format_placeholders(unknown)}: "
             f"only {_format_placeholders(PLACEHOLDERS)} are replaced"
@@ -46,7 +46,7 @@ def check_statements(field: str, statements: Sequence[Statement]) -> Iterator[st
         yield f"{field} has no {{{{name}}}} outside comments, so it does not create the user"
     elif statements and field.endswith("rotation_statements") and "password" not in names:
         yield f"{field} has no {{{{password}}}} outside comments, so it does not set the password"
-    if field == "creation_statements" and any(grants_on_all(statement.text) for statement in statements):
+    if field == "creation_statements" and any(is_schema_wide_grant(statement.text) for statement in statements):
         yield _ACL_SIZE_WARNING
     if any(statement.command.startswith("REASSIGN OWNED ") for statement in statements):
         yield _REASSIGN_OWNED_WARNING

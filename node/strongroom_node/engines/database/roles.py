@@ -9,7 +9,14 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
-from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, Dialect, StatementInvalid, Statements, read
+from strongroom_node.engines.database.statements import (
+    MYSQL,
+    POSTGRESQL,
+    Dialect,
+    StatementInvalid,
+    StatementsField,
+    parse_statements,
+)
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Duration, KeyValue, Text
 from strongroom_node.sdk.globs import matches_any
@@ -25,12 +32,12 @@ STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_stat
 FIELDS: Final = {
     "name": Text("Name of the role."),
     "db_name": Text("Name of the connection.", of="config"),
-    "creation_statements": Statements(
+    "creation_statements": StatementsField(
         "Statements that make a user, with {{name}}, {{password}} and {{expiration}}.", common=True
     ),
-    "revocation_statements": Statements("Statements that remove it; the usual ones if not given."),
-    "renew_statements": Statements("Statements that give it a new end; the usual one if not given."),
-    "rollback_statements": Statements(
+    "revocation_statements": StatementsField("Statements that remove it; the usual ones if not given."),
+    "renew_statements": StatementsField("Statements that give it a new end; the usual one if not given."),
+    "rollback_statements": StatementsField(
         "Statements that remove a user that was made in part, where there are no transactions."
     ),
     "default_ttl": Duration("How long a user lasts.", common=True),
@@ -41,7 +48,7 @@ FIELDS: Final = {
 }
 
 
-def checked_credentials(credential_type: str, config: dict[str, str]) -> None:
+def validate_credential_type(credential_type: str, config: dict[str, str]) -> None:
     """Raise BadRequest for an unsupported credential type or configuration."""
     if credential_type not in CREDENTIAL_TYPES:
         raise BadRequest(f'invalid credential_type "{credential_type}"')
@@ -56,24 +63,24 @@ def _build_role(before: Role | None, request: Request) -> Role:
     role = apply_request_fields(before or Role(), request)
     if not role.db_name:
         raise BadRequest("database name is required")
-    checked_credentials(role.credential_type, role.credential_config)
+    validate_credential_type(role.credential_type, role.credential_config)
     return role
 
 
-def describe(role: Role) -> dict[str, Any]:
+def describe_role(role: Role) -> dict[str, Any]:
     """Describe a role for a read response."""
     shown = msgspec.structs.asdict(role)
     return {name: value for name, value in shown.items() if value or name not in {"credential_config", "reassign_to"}}
 
 
-class NotAllowed(BadRequest):
+class RoleNotAllowed(BadRequest):
     """The connection's `allowed_roles` does not include the role."""
 
 
 def require_allowed(name: str, config: Config) -> None:
-    """Raise NotAllowed unless the connection's `allowed_roles` includes the role."""
+    """Raise RoleNotAllowed unless the connection's `allowed_roles` includes the role."""
     if not matches_any(name, config.allowed_roles):
-        raise NotAllowed(format_multierror(f'"{name}" is not an allowed role'))
+        raise RoleNotAllowed(format_multierror(f'"{name}" is not an allowed role'))
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -95,10 +102,14 @@ def _check_role(name: str, role: Role, config: Config | None) -> list[str]:
     """Return warnings about a role. Raises StatementInvalid if its connection's database cannot parse a statement."""
 
     def check_fields(dialect: Dialect) -> list[str]:
-        return [text for field in STATEMENTS for text in check_statements(field, read(getattr(role, field), dialect))]
+        return [
+            text
+            for field in STATEMENTS
+            for text in check_statements(field, parse_statements(getattr(role, field), dialect))
+        ]
 
     if config is not None:
-        warnings = check_fields(registry.load(config.plugin_name).dialect)
+        warnings = check_fields(registry.load_plugin(config.plugin_name).dialect)
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings
@@ -112,7 +123,7 @@ def _check_role(name: str, role: Role, config: Config | None) -> list[str]:
 PATHS = ROLES.paths(
     "roles/{name}",
     fields=FIELDS,
-    describe=describe,
+    describe=describe_role,
     write=_write,
     has_create=True,
     help="Manage the roles that users are made with.",

@@ -3,7 +3,12 @@
 from typing import Final
 
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.password_rotation import REQUEST_SECONDS, Rotation, next_rotation, next_window
+from strongroom_node.engines.database.password_rotation import (
+    REQUEST_TIMEOUT_SECONDS,
+    PasswordRotation,
+    compute_next_rotation,
+    find_next_window,
+)
 from strongroom_node.engines.database.records import CONFIGS
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
 from strongroom_node.sdk.fields import Text
@@ -13,13 +18,13 @@ from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Passwords
 from strongroom_node.sdk.tasks import TaskType
 
-SHOWN_SECONDS: Final = 3600.0
+ROTATE_AFTER_READ_SECONDS: Final = 3600.0
 """A root password is rotated this long after an operator reads it."""
 
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate the password, and return a warning or ""."""
-    async with engine.rotating(f"root/{name}"):
+    async with engine.get_rotation_lock(f"root/{name}"):
         config = CONFIGS.get(engine.view, name)
         if config is None:
             return ""
@@ -29,16 +34,20 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
                 current = CONFIGS.get(tx, name)
                 if current is None or current.root != before:
                     raise Unavailable("the connection was changed meanwhile")
-                CONFIGS.put(tx, name, current, current.rotated(after))
+                CONFIGS.put(tx, name, current, current.with_rotation_step(after))
                 if not is_task:
                     now = engine.system.now()
-                    at = now + REQUEST_SECONDS if after.next else next_rotation(*current.rotation_times, now)
+                    at = (
+                        now + REQUEST_TIMEOUT_SECONDS
+                        if after.next
+                        else compute_next_rotation(*current.rotation_times, now)
+                    )
                     engine.system.schedule(tx, ROTATE.name, name, at, name)
             await tx.commit()
-            engine.database(name)  # queued requests log in with the password just stored
+            engine.get_database(name)  # queued requests log in with the password just stored
 
-        database = engine.database(name)
-        rotation = Rotation(engine, database, config.root_rotation_statements, {}, store)
+        database = engine.get_database(name)
+        rotation = PasswordRotation(engine, database, config.root_rotation_statements, {}, store)
         await rotation.run(config.root)
         return rotation.warning
 
@@ -48,15 +57,15 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
     if config is None:
         return None
     _, schedule, window = config.rotation_times
-    if later := next_window(schedule, window, config.root, now):
+    if later := find_next_window(schedule, window, config.root, now):
         return later
     await _rotate(engine, name, is_task=True)
-    return next_rotation(*config.rotation_times, engine.system.now()) or None
+    return compute_next_rotation(*config.rotation_times, engine.system.now()) or None
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
     name = CONFIGS.key(request)
-    engine.database(name)
+    engine.get_database(name)
     warning = await _rotate(engine, name)
     return build_empty_response(warning) if warning else None
 
@@ -69,7 +78,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
         raise NotFound
     if config.hide_root:
         raise BadRequest("hide_root was set for this connection")
-    task, at = engine.system.task(ROTATE.name, name), engine.system.now() + SHOWN_SECONDS
+    task, at = engine.system.task(ROTATE.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
     if task is None or task.at > at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATE.name, name, at, name)

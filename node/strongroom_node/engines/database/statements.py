@@ -14,7 +14,7 @@ from strongroom_node.engines.database.lexer import (
     POSTGRESQL,
     Dialect,
     DollarQuoted,
-    Piece,
+    Fragment,
     Placeholder,
     StatementInvalid,
     split_statements,
@@ -22,7 +22,16 @@ from strongroom_node.engines.database.lexer import (
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
 
-__all__ = ["MYSQL", "POSTGRESQL", "Dialect", "Statement", "StatementInvalid", "Statements", "quoted", "read"]
+__all__ = [
+    "MYSQL",
+    "POSTGRESQL",
+    "Dialect",
+    "Statement",
+    "StatementInvalid",
+    "StatementsField",
+    "parse_statements",
+    "quote_sql",
+]
 
 STATEMENTS_MAX: Final = 1000
 CHARACTERS_MAX: Final = 65_536
@@ -41,7 +50,7 @@ class Statement:
     dialect: Dialect
     command: str
     """The first words in upper case, without comments, each followed by one space."""
-    pieces: tuple[Piece, ...]
+    pieces: tuple[Fragment, ...]
 
     @property
     def text(self) -> str:
@@ -60,7 +69,7 @@ class Statement:
         """
         return "".join(self._render(piece, values, verifier) for piece in self.pieces)
 
-    def _render(self, piece: Piece, values: Mapping[str, str], verifier: str) -> str:
+    def _render(self, piece: Fragment, values: Mapping[str, str], verifier: str) -> str:
         if isinstance(piece, str):
             return piece
         if isinstance(piece, DollarQuoted):
@@ -86,10 +95,10 @@ class Statement:
             value = value.replace("\\", "\\\\")
         if placeholder.quote:
             return value.replace(placeholder.quote, placeholder.quote * 2)
-        return value if _PLAIN.fullmatch(value) else quoted(value, self.dialect.identifier_quote)
+        return value if _PLAIN.fullmatch(value) else quote_sql(value, self.dialect.identifier_quote)
 
 
-def _flatten(pieces: Sequence[Piece]) -> Iterator[str | Placeholder]:
+def _flatten(pieces: Sequence[Fragment]) -> Iterator[str | Placeholder]:
     for piece in pieces:
         if isinstance(piece, DollarQuoted):
             yield from (piece.tag, *_flatten(piece.pieces), piece.tag)
@@ -97,12 +106,12 @@ def _flatten(pieces: Sequence[Piece]) -> Iterator[str | Placeholder]:
             yield piece
 
 
-def quoted(value: str, quote: str) -> str:
+def quote_sql(value: str, quote: str) -> str:
     """Quote an identifier or, for PostgreSQL, a string."""
     return quote + value.replace(quote, quote * 2) + quote
 
 
-def read(texts: Sequence[str], dialect: Dialect) -> tuple[Statement, ...]:
+def parse_statements(texts: Sequence[str], dialect: Dialect) -> tuple[Statement, ...]:
     """Parse the value of a statements field. Raises StatementInvalid."""
     if len(texts) + sum(map(len, texts)) > CHARACTERS_MAX:
         raise StatementInvalid(f"statements have at most {CHARACTERS_MAX} characters")
@@ -134,7 +143,7 @@ def _decode(text: str) -> list[str]:
     return [plain]
 
 
-class Statements(Field):
+class StatementsField(Field):
     """A field of SQL statements: one string, or an array of strings."""
 
     __slots__ = ()

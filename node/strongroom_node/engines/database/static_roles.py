@@ -7,21 +7,21 @@ import structlog
 from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
-from strongroom_node.engines.database.engine import DatabaseEngine, NotConfigured
+from strongroom_node.engines.database.engine import ConnectionNotConfigured, DatabaseEngine
 from strongroom_node.engines.database.password_rotation import (
     PERIOD_SECONDS_MIN,
-    REQUEST_SECONDS,
-    OutcomeUnknown,
-    Rotation,
-    next_rotation,
-    next_window,
-    schedule_of,
-    with_one_kind_of_times,
+    REQUEST_TIMEOUT_SECONDS,
+    PasswordRotation,
+    RotationOutcomeUnknown,
+    compute_next_rotation,
+    find_next_window,
+    parse_schedule,
+    select_period_or_schedule,
 )
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
 from strongroom_node.engines.database.role_warnings import check_statements
-from strongroom_node.engines.database.roles import NotAllowed, checked_credentials, require_allowed
-from strongroom_node.engines.database.statements import Statements, read
+from strongroom_node.engines.database.roles import RoleNotAllowed, require_allowed, validate_credential_type
+from strongroom_node.engines.database.statements import StatementsField, parse_statements
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.path import Path
@@ -40,7 +40,7 @@ FIELDS: Final = {
     "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Times of rotations instead, as a cron line in UTC."),
     "rotation_window": Duration("For how long after each of these times it may be done."),
-    "rotation_statements": Statements("Statements that change the password; the usual one if not given."),
+    "rotation_statements": StatementsField("Statements that change the password; the usual one if not given."),
     "credential_type": Text("Kind of credentials: password.", default="password"),
     "credential_config": KeyValue("For passwords: password_policy."),
     "skip_import_rotation": Bool("Whether the first password is that of `password`, instead of a new one."),
@@ -50,12 +50,12 @@ FIELDS: Final = {
     ),
 }
 
-GROUPS_SHOWN: Final = 8
+GROUPS_LISTED_MAX: Final = 8
 
-WAIT_SECONDS: Final = 2.0
-LOOK_SECONDS: Final = 0.05
+ROTATION_WAIT_SECONDS: Final = 2.0
+POLL_INTERVAL_SECONDS: Final = 0.05
 
-ALLOWED_SECONDS: Final = 3600.0
+DISALLOWED_RETRY_SECONDS: Final = 3600.0
 """Retry interval for a role that its connection no longer allows, or whose connection was deleted."""
 
 _log = structlog.get_logger("database")
@@ -69,17 +69,17 @@ def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
         raise BadRequest("username is a required field to create a static account")
     if before is not None and (role.username, role.second_username) != (before.username, before.second_username):
         raise BadRequest("cannot update static account username")
-    role = with_one_kind_of_times(role, request)
+    role = select_period_or_schedule(role, request)
     if not (role.rotation_schedule or role.rotation_period):
         raise BadRequest("rotation_period is required to create static accounts")
     if not role.rotation_schedule and role.rotation_period < PERIOD_SECONDS_MIN:
         raise BadRequest(f"rotation_period must be {PERIOD_SECONDS_MIN} seconds or more")
-    checked_credentials(role.credential_type, role.credential_config)
+    validate_credential_type(role.credential_type, role.credential_config)
     return role
 
 
 def _require_usable(name: str, role: StaticRole, config: Config) -> None:
-    """Raise NotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
+    """Raise RoleNotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
     require_allowed(name, config)
     if config.username in {role.username, role.second_username}:
         raise BadRequest("the user of the connection itself cannot be that of a static role: see rotate-root")
@@ -96,11 +96,11 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         role = _build_role(before, request)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
-        schedule_of(role.rotation_schedule, role.rotation_window, now)
+        parse_schedule(role.rotation_schedule, role.rotation_window, now)
         engine.require_policy(role.credential_config.get("password_policy", ""))
-        database = engine.database(role.db_name)
+        database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
-        statements = read(role.rotation_statements, database.plugin.dialect)
+        statements = parse_statements(role.rotation_statements, database.plugin.dialect)
         warnings = list(check_statements("rotation_statements", statements))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
@@ -111,13 +111,13 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             other = Account(username=role.second_username) if role.second_username else None
             role = replace(role, passwords=Passwords(given=given, other=other, changed_at=0.0 if begins else now))
         STATIC.put(tx, name, before, role)
-        at = now + REQUEST_SECONDS if begins else _compute_rotation_after_write(role, now)
+        at = now + REQUEST_TIMEOUT_SECONDS if begins else _compute_rotation_after_write(role, now)
         engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
     await tx.commit()
     if begins:
         try:
             warnings.append(await _rotate(engine, name))
-        except OutcomeUnknown:
+        except RotationOutcomeUnknown:
             raise
         except BadRequest as error:
             await _replace_role(engine, name, before)  # the database rejected the rotation and is unchanged
@@ -132,14 +132,14 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
     """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
     names = role.username, role.second_username
     try:
-        async with database.change() as ask:
-            found = await ask("list", lambda session: session.memberships(names))
+        async with database.open_change() as ask:
+            found = await ask("list", lambda session: session.list_memberships(names))
     except RequestError:
         return ""  # the role is stored, so the request has succeeded
     first, second = ({group for user, group in found if user == name} for name in names)
     if first == second:
         return ""
-    groups = ", ".join(sorted(first ^ second)[:GROUPS_SHOWN])
+    groups = ", ".join(sorted(first ^ second)[:GROUPS_LISTED_MAX])
     return f"only one of {' and '.join(names)} is a member of {groups}: programs lose these rights by turns"
 
 
@@ -161,7 +161,7 @@ async def _replace_role(engine: DatabaseEngine, name: str, role: StaticRole | No
 
 
 def _compute_next_rotation(role: StaticRole, now: float) -> float:
-    return next_rotation(role.rotation_period, role.rotation_schedule, role.rotation_window, now)
+    return compute_next_rotation(role.rotation_period, role.rotation_schedule, role.rotation_window, now)
 
 
 def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
@@ -170,7 +170,7 @@ def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
     A period counts from the last rotation, so repeated writes cannot postpone it.
     """
     if role.passwords.next:
-        return now + REQUEST_SECONDS
+        return now + REQUEST_TIMEOUT_SECONDS
     return (
         _compute_next_rotation(role, now)
         if role.rotation_schedule
@@ -183,7 +183,7 @@ def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it."""
-    async with engine.rotating(name):
+    async with engine.get_rotation_lock(name):
         role = STATIC.get(engine.view, name)
         if role is None:
             return ""
@@ -197,14 +197,14 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
                 STATIC.put(tx, name, current, changed)
                 if not is_task:
                     now = engine.system.now()
-                    at = now + REQUEST_SECONDS if after.next else _compute_next_rotation(changed, now)
+                    at = now + REQUEST_TIMEOUT_SECONDS if after.next else _compute_next_rotation(changed, now)
                     engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
             await tx.commit()
 
-        database = engine.database(role.db_name)
+        database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
         engine.resting.pop(name, None)
-        rotation = Rotation(engine, database, role.rotation_statements, role.credential_config, store)
+        rotation = PasswordRotation(engine, database, role.rotation_statements, role.credential_config, store)
         await rotation.run(role.passwords)
         if rotation.warning:
             _log.warning(
@@ -221,16 +221,16 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
     role, now = STATIC.get(engine.view, name), engine.system.now()
     if role is None:
         return None
-    if later := next_window(role.rotation_schedule, role.rotation_window, role.passwords, now):
+    if later := find_next_window(role.rotation_schedule, role.rotation_window, role.passwords, now):
         return later
     try:
         await _rotate(engine, name, is_task=True)
-    except (NotAllowed, NotConfigured) as error:
+    except (RoleNotAllowed, ConnectionNotConfigured) as error:
         reason = type(error).__name__
         if engine.resting.get(name) != reason:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
             engine.resting[name] = reason
-        return now + ALLOWED_SECONDS
+        return now + DISALLOWED_RETRY_SECONDS
     return _compute_next_rotation(role, engine.system.now())
 
 
@@ -245,7 +245,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
 # --- reading
 
 
-def describe(role: StaticRole) -> dict[str, Any]:
+def describe_role(role: StaticRole) -> dict[str, Any]:
     """Describe a role, omitting passwords."""
     return {
         "credential_type": role.credential_type,
@@ -269,15 +269,15 @@ def _describe_rotation(role: StaticRole) -> dict[str, Any]:
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the current credentials. During a rotation, wait briefly, because the password is about to change."""
     role = STATIC.find(engine, request)
-    deadline = asyncio.get_running_loop().time() + WAIT_SECONDS
+    deadline = asyncio.get_running_loop().time() + ROTATION_WAIT_SECONDS
     while role is not None and _is_changing(engine, STATIC.key(request), role):
         if asyncio.get_running_loop().time() > deadline:
             break
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_INTERVAL_SECONDS)
         role = STATIC.find(engine, request)
     if role is None:
         raise BadRequest(f"unknown role: {STATIC.key(request)}")
-    require_allowed(STATIC.key(request), engine.config(role.db_name))
+    require_allowed(STATIC.key(request), engine.get_config(role.db_name))
     if not role.passwords.given.password and (role.passwords.next or not role.passwords.changed_at):
         raise Unavailable("the first password of this role is not set yet")
     given, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
@@ -303,7 +303,7 @@ PATHS = (
     *STATIC.paths(
         "static-roles/{name}",
         fields=FIELDS,
-        describe=describe,
+        describe=describe_role,
         write=_write,
         delete=_delete,
         has_create=True,

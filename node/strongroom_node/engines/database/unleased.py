@@ -5,9 +5,9 @@ from typing import Final
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.plugins.port import Change, Removal
-from strongroom_node.engines.database.records import forget_users, user_key
-from strongroom_node.engines.database.usernames import new_name
+from strongroom_node.engines.database.plugins.port import UserChange, UserRemoval
+from strongroom_node.engines.database.records import build_user_key, delete_user_entries
+from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS
 from strongroom_node.sdk.path import Path, Where
@@ -24,14 +24,14 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     has no fixed prefix, any name could match, so only users recorded in this mount count.
     """
     template, now = database.config.username_template, engine.system.now()
-    names = [new_name(template, database.plugin, part, part, now).name for part in "abcdefgh"]
+    names = [generate_username(template, database.plugin, part, part, now).name for part in "abcdefgh"]
     begin = commonprefix(names)  # noqa: RUF071  -- these are not paths
-    async with database.change() as ask:
-        marks = await ask("list", lambda session: session.marked(engine.mark, begin, USERS_MAX))
+    async with database.open_change() as ask:
+        marks = await ask("list", lambda session: session.list_marked_users(engine.mark_prefix, begin, USERS_MAX))
     leases = {
-        name: mark.removeprefix(engine.mark) or (noted or b"").decode()
+        name: mark.removeprefix(engine.mark_prefix) or (noted or b"").decode()
         for name, mark in marks.items()
-        if (noted := engine.view.get(user_key(connection, name))) is not None or mark or begin
+        if (noted := engine.view.get(build_user_key(connection, name))) is not None or mark or begin
     }
     return [name for name, lease_id in leases.items() if not engine.system.has_lease(lease_id)]
 
@@ -39,29 +39,29 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
 async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
     connection = request.fields["connection"]
     after, limit = request.page
-    names = sorted(await _find_unleased_users(engine, connection, engine.database(connection, even_removed=True)))
+    names = sorted(await _find_unleased_users(engine, connection, engine.get_database(connection, even_removed=True)))
     later = [name for name in names if name > after]
     return listing(later[:limit] if limit > 0 else later)
 
 
 def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
     """Return whether a recorded user has no lease. Its entry blocks the name even if the database user is gone."""
-    noted = engine.view.get(user_key(connection, name))
+    noted = engine.view.get(build_user_key(connection, name))
     return noted is not None and not engine.system.has_lease(noted.decode())
 
 
 async def _remove(engine: DatabaseEngine, request: Request) -> Response | None:
     connection, name = request.fields["connection"], request.fields["name"]
-    database = engine.database(connection, even_removed=True)
+    database = engine.get_database(connection, even_removed=True)
     if name in await _find_unleased_users(engine, connection, database):
         config = database.config
-        removal = Removal(Change(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)
-        async with database.change() as ask:
-            await ask("remove", lambda session: session.remove([removal]))
+        removal = UserRemoval(UserChange(name), reassign_to=config.reassign_to, ends_sessions=config.end_sessions)
+        async with database.open_change() as ask:
+            await ask("remove", lambda session: session.delete_users([removal]))
     elif not _is_orphaned(engine, connection, name):
         raise BadRequest(f"{name} was not made here, or there is a lease for it")
     with engine.view.transaction() as tx:
-        forget_users(tx, connection, [name])
+        delete_user_entries(tx, connection, [name])
     await tx.commit()
     return None
 

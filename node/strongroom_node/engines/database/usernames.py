@@ -3,7 +3,7 @@
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from strongroom_node.engines.database.plugins.port import Plugin
+from strongroom_node.engines.database.plugins.port import DatabasePlugin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.usernames import TemplateInvalid, UsernameTemplate
 
@@ -18,14 +18,16 @@ def _compile_template(text: str) -> UsernameTemplate:
     return UsernameTemplate(text, FIELDS)
 
 
-class NewName(NamedTuple):
+class GeneratedUsername(NamedTuple):
     """A generated username, and whether it has a random part that makes it unique."""
 
     name: str
     is_random: bool
 
 
-def new_name(template: str, plugin: Plugin, display_name: str, role: str, now: float) -> NewName:
+def generate_username(
+    template: str, plugin: DatabasePlugin, display_name: str, role: str, now: float
+) -> GeneratedUsername:
     """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
     values = dict(zip(FIELDS, (display_name.translate(_MARKS), role), strict=True))
     try:
@@ -38,4 +40,4 @@ def new_name(template: str, plugin: Plugin, display_name: str, role: str, now: f
             f"the username template makes a name of {len(name.encode())} bytes, and the database takes 1 to "
             f"{plugin.username_max}: cut its parts with truncate, the random one last"
         )
-    return NewName(name, name != another)
+    return GeneratedUsername(name, name != another)

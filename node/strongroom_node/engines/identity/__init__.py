@@ -5,13 +5,13 @@ from collections.abc import Callable, Collection
 from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
-from strongroom_node.engines.identity.oidc import keep
+from strongroom_node.engines.identity.oidc import run_periodic_work
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
 
 
-def identity_type(
+def declare_identity_engine(
     store: IdentityStore, mount_of: Callable[[str], Mount | None], auth_types: Callable[[], Collection[str]]
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
@@ -32,7 +32,7 @@ def identity_type(
             *lookup.PATHS,
             *mfa.PATHS,
         ),
-        periodic=keep,
+        periodic=run_periodic_work,
         built_in_mount_only=True,
         help="A login makes an entity with an alias; operators give entities and groups names, metadata and policies.",
     )

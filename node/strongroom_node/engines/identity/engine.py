@@ -42,27 +42,27 @@ class IdentityEngine(Engine):
         self.mount_of = mount_of
         self.auth_types = auth_types
 
-    def auth_mount(self, accessor: str) -> Mount:
+    def require_auth_mount(self, accessor: str) -> Mount:
         """Return the auth mount with this accessor. Raise BadRequest if there is none."""
         mount = self.mount_of(accessor)
         if mount is None or not mount.is_auth:
             raise BadRequest(f'invalid mount accessor "{accessor[:128]}"')
         return mount
 
-    def mount_path(self, accessor: str) -> str:
+    def get_mount_path(self, accessor: str) -> str:
         """Return the path of the mount with this accessor, or "" if it no longer exists."""
         mount = self.mount_of(accessor)
         return "" if mount is None else mount.path
 
 
-def checked_name(name: str) -> str:
+def validate_name(name: str) -> str:
     """Return the name unchanged. Raise BadRequest if it is too long or not printable."""
     if len(name.encode("utf-8", "surrogatepass")) > NAME_BYTES_MAX or not name.isprintable():
         raise BadRequest("the name is too long or has characters that cannot be printed")
     return name
 
 
-def checked_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
+def validate_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
     """Return the metadata unchanged, or None if it is empty. Raise BadRequest if it exceeds a limit."""
     if len(metadata) > METADATA_KEYS_MAX:
         raise BadRequest(f"metadata can contain at most {METADATA_KEYS_MAX} key/value pairs")
@@ -74,7 +74,7 @@ def checked_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
     return metadata or None
 
 
-def checked_policies(names: list[str]) -> tuple[str, ...]:
+def normalize_policies(names: list[str]) -> tuple[str, ...]:
     """Return policy names lowercased, deduplicated and sorted. Raise BadRequest for `root`, which identity forbids."""
     cleaned = sanitize_policies(names)
     if "root" in cleaned:
@@ -94,13 +94,13 @@ def describe_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
         "merged_from_canonical_ids": list(alias.merged_from) or None,
         "metadata": alias.metadata,
         "mount_accessor": alias.mount_accessor,
-        "mount_path": engine.mount_path(alias.mount_accessor),
+        "mount_path": engine.get_mount_path(alias.mount_accessor),
         "mount_type": alias.mount_type,
         "name": alias.name,
     }
 
 
-def list_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
+def summarize_alias(engine: IdentityEngine, alias: Alias) -> dict[str, Any]:
     """Return the short form of an alias, for lists of entities and groups."""
     shown = describe_alias(engine, alias)
     return {key: shown[key] for key in ("id", "mount_accessor", "mount_path", "mount_type", "name")}

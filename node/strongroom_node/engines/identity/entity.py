@@ -9,11 +9,11 @@ from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
-    checked_metadata,
-    checked_name,
-    checked_policies,
     describe_alias,
-    list_alias,
+    normalize_policies,
+    summarize_alias,
+    validate_metadata,
+    validate_name,
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
@@ -29,7 +29,7 @@ _BATCH: Final = 500
 """Number of entities that one transaction deletes."""
 
 
-def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
+def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
     """Return an entity in API format."""
     direct, inherited = engine.store.list_group_ids(entity.id)
     return {
@@ -52,23 +52,23 @@ def describe(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity by ID."""
     entity = engine.store.get_entity_exact(request.fields["id"])
-    return None if entity is None else Response(data=describe(engine, entity))
+    return None if entity is None else Response(data=describe_entity(engine, entity))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity by name."""
     entity = engine.store.get_entity_by_name(request.fields["name"])
-    return None if entity is None else Response(data=describe(engine, entity))
+    return None if entity is None else Response(data=describe_entity(engine, entity))
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
     changes: dict[str, Any] = {}
     if request.get("name"):
-        changes["name"] = checked_name(request.fields["name"])
+        changes["name"] = validate_name(request.fields["name"])
     if request.has("metadata"):
-        changes["metadata"] = checked_metadata(request.fields["metadata"])
+        changes["metadata"] = validate_metadata(request.fields["metadata"])
     if request.has("policies"):
-        changes["policies"] = checked_policies(request.fields["policies"])
+        changes["policies"] = normalize_policies(request.fields["policies"])
     if request.has("disabled"):
         changes["disabled"] = request.fields["disabled"]
     return changes
@@ -156,7 +156,10 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     for entity_id in ids:
         entity = engine.store.get_entity(entity_id)
         if entity is not None:
-            info[entity_id] = {"aliases": [list_alias(engine, alias) for alias in entity.aliases], "name": entity.name}
+            info[entity_id] = {
+                "aliases": [summarize_alias(engine, alias) for alias in entity.aliases],
+                "name": entity.name,
+            }
     return listing(ids, info)
 
 

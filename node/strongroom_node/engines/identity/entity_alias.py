@@ -7,9 +7,9 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
-    checked_metadata,
-    checked_name,
     describe_alias,
+    validate_metadata,
+    validate_name,
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
@@ -35,11 +35,11 @@ def _find_alias(entity: Entity | None, alias_id: str) -> Alias | None:
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create an alias, or update the one with the provided ID, or with the provided mount and name."""
-    name, accessor = checked_name(request.get("name", "")), request.get("mount_accessor", "")
+    name, accessor = validate_name(request.get("name", "")), request.get("mount_accessor", "")
     alias_id = request.get("id", "")
     if not alias_id and not (name and accessor):
         raise BadRequest(_INCOMPLETE)
-    mount = engine.auth_mount(accessor) if accessor else None
+    mount = engine.require_auth_mount(accessor) if accessor else None
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
         holder = _find_current_owner(tx, alias_id, accessor, name)
@@ -58,7 +58,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):
-            changes["custom_metadata"] = checked_metadata(request.fields["custom_metadata"]) or {}
+            changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
         if holder is not None and holder.id != target.id:
             entities.remove_alias(tx, holder, found.id, now)
         entities.put_alias(tx, target, msgspec.structs.replace(found, **changes), now)

@@ -10,11 +10,11 @@ from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
-    checked_metadata,
-    checked_name,
-    checked_policies,
     describe_alias,
-    list_alias,
+    normalize_policies,
+    summarize_alias,
+    validate_metadata,
+    validate_name,
 )
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
@@ -49,7 +49,7 @@ _ALIAS_KEYS: Final = (
 )
 
 
-def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
+def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
     """Return a group in API format."""
     view = engine.store.view
     members, children = groups.list_members(view, group.id), groups.list_children(view, group.id)
@@ -74,23 +74,23 @@ def describe(engine: IdentityEngine, group: Group) -> dict[str, Any]:
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a group by ID."""
     group = engine.store.get_group(request.fields["id"])
-    return None if group is None else Response(data=describe(engine, group))
+    return None if group is None else Response(data=describe_group(engine, group))
 
 
 async def read_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Read a group by name."""
     group = engine.store.get_group_by_name(request.fields["name"])
-    return None if group is None else Response(data=describe(engine, group))
+    return None if group is None else Response(data=describe_group(engine, group))
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
     changes: dict[str, Any] = {}
     if request.get("name"):
-        changes["name"] = checked_name(request.fields["name"])
+        changes["name"] = validate_name(request.fields["name"])
     if request.has("metadata"):
-        changes["metadata"] = checked_metadata(request.fields["metadata"])
+        changes["metadata"] = validate_metadata(request.fields["metadata"])
     if request.has("policies"):
-        changes["policies"] = checked_policies(request.fields["policies"])
+        changes["policies"] = normalize_policies(request.fields["policies"])
     if request.has("member_entity_ids"):
         changes["members_given"] = True
     if request.has("member_group_ids"):
@@ -226,7 +226,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
                 "num_parent_groups": len(groups.list_parents(view, group_id)),
             }
             if group.alias is not None:
-                info[group_id]["alias"] = list_alias(engine, group.alias)
+                info[group_id]["alias"] = summarize_alias(engine, group.alias)
     return listing(ids, info)
 
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.identity import responses
-from strongroom_node.engines.identity.engine import IdentityEngine, checked_name, describe_alias
+from strongroom_node.engines.identity.engine import IdentityEngine, describe_alias, validate_name
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.errors import BadRequest
@@ -26,13 +26,13 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create an alias for an external group, or update the alias with the provided ID."""
-    name, accessor = checked_name(request.get("name", "")), request.get("mount_accessor", "")
+    name, accessor = validate_name(request.get("name", "")), request.get("mount_accessor", "")
     alias_id, now = request.get("id", ""), engine.store.now()
     if not alias_id and not name:
         raise BadRequest("missing alias name")
     if not alias_id and not accessor:
         raise BadRequest("missing mount_accessor")
-    mount = engine.auth_mount(accessor) if accessor else None
+    mount = engine.require_auth_mount(accessor) if accessor else None
     with engine.store.view.transaction() as tx:
         holder = _find_current_owner(tx, alias_id, accessor, name)
         target = _resolve_target_group(tx, request, holder, now)

@@ -43,7 +43,7 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
             found = store.get_entity_by_alias_id(wanted)
         case _, accessor, name:
             found = store.get_entity_by_alias(accessor, name)
-    return None if found is None else Response(data=entity.describe(engine, found))
+    return None if found is None else Response(data=entity.describe_entity(engine, found))
 
 
 async def lookup_group(engine: IdentityEngine, request: Request) -> Response | None:
@@ -58,7 +58,7 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
             found = store.get_group_by_alias_id(wanted)
         case _, accessor, name:
             found = store.get_group_by_alias(accessor, name)
-    return None if found is None else Response(data=group.describe(engine, found))
+    return None if found is None else Response(data=group.describe_group(engine, found))
 
 
 _FIELDS: Final[dict[str, Field]] = {

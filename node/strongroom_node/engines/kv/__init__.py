@@ -18,11 +18,11 @@ _VERSIONED_PATHS: Final = (
 )
 
 
-def _paths_for(mount: Mount) -> tuple[Path, ...]:
+def _select_paths(mount: Mount) -> tuple[Path, ...]:
     return _VERSIONED_PATHS if is_versioned(mount) else v1.PATHS
 
 
-def _prepare(mount: Mount) -> None:
+def _validate_mount(mount: Mount) -> None:
     is_versioned(mount)
 
 
@@ -30,8 +30,8 @@ ENGINE = EngineType(
     name="kv",
     summary="Stores arbitrary secrets, with or without versions.",
     make=KVEngine,
-    paths_for=_paths_for,
-    prepare=_prepare,
+    paths_for=_select_paths,
+    prepare=_validate_mount,
     help="Stores secrets as JSON objects. With the option version=2 every write makes a version that can be read, "
     "deleted, undeleted and destroyed by itself.",
 )

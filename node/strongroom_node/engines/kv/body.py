@@ -28,7 +28,7 @@ decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 """Decodes a JSON object's members without parsing their values. For duplicate names, the last one wins."""
 
 
-def versioned_body(request: Request) -> bytes:
+def extract_v2_body(request: Request) -> bytes:
     """Return the JSON object under `data` in a KV v2 write. Raises BadRequest."""
     if "data" not in request.data:
         raise BadRequest("no data provided")
@@ -39,23 +39,23 @@ def versioned_body(request: Request) -> bytes:
         except (msgspec.DecodeError, RecursionError):
             raw = b""
         if raw.startswith(b"{") and _is_utf8(raw):
-            return checked(raw)
-    return checked(_encode(request.fields.get("data", {})))
+            return validate_secret_json(raw)
+    return validate_secret_json(_encode(request.fields.get("data", {})))
 
 
-def whole_body(request: Request) -> bytes:
+def extract_v1_body(request: Request) -> bytes:
     """Return the JSON object that forms the body of a KV v1 write. Raises BadRequest."""
     raw = request.body.strip(b" \t\r\n")
     if raw.startswith(b"{") and _is_utf8(raw):
         try:
             if decode_members(raw).keys() == request.data.keys():
-                return checked(raw)
+                return validate_secret_json(raw)
         except (msgspec.DecodeError, RecursionError):
             pass
-    return checked(_encode(request.data))
+    return validate_secret_json(_encode(request.data))
 
 
-def checked(raw: bytes) -> bytes:
+def validate_secret_json(raw: bytes) -> bytes:
     """Return the JSON unchanged, or raise BadRequest if it exceeds a size, depth or key limit."""
     if len(raw) > BODY_BYTES_MAX:
         raise BadRequest(f"the secret is larger than {BODY_BYTES_MAX} bytes")

@@ -3,8 +3,8 @@
 from typing import Final
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import METADATA, PLAIN, is_versioned
-from strongroom_node.engines.kv.record import Secret
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, is_versioned
+from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.view import StorageView
 
@@ -29,12 +29,12 @@ def list_secret_names(view: StorageView, folder: str, after: str, limit: int) ->
     """
     relative = after[len(folder) :]
     names = view.walk(METADATA + folder, relative, limit)
-    if unversioned := view.walk(PLAIN + folder, relative, limit):
+    if unversioned := view.walk(UNVERSIONED + folder, relative, limit):
         names = sorted({*names, *unversioned})[:limit]
     return [folder + name for name in names] if folder else names
 
 
-def read_secret_metadata(view: StorageView, name: str) -> Secret | None:
+def read_secret_metadata(view: StorageView, name: str) -> SecretMetadata | None:
     """Return a KV v2 secret's record. It bypasses the cache, from which a scan would evict the records in use."""
     packed = view.get(METADATA + name)
     return None if packed is None else record.decode_secret(packed)

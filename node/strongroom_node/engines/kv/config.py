@@ -5,10 +5,10 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.data import tx_config
+from strongroom_node.engines.kv.data import load_config
 from strongroom_node.engines.kv.engine import CONFIG, KVEngine
-from strongroom_node.engines.kv.metadata import max_versions_of
-from strongroom_node.engines.kv.upgrade import versioned
+from strongroom_node.engines.kv.metadata import parse_max_versions
+from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.fields import Bool, Int, SignedDuration
 from strongroom_node.sdk.path import Path
@@ -17,9 +17,9 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import MICROSECONDS, micros
 
 
-async def read(engine: KVEngine, _request: Request) -> Response | None:
+async def read_config(engine: KVEngine, _request: Request) -> Response | None:
     """Return the mount's configuration."""
-    config = engine.config()
+    config = engine.get_config()
     return Response(
         data={
             "cas_required": config.cas_required,
@@ -29,17 +29,17 @@ async def read(engine: KVEngine, _request: Request) -> Response | None:
     )
 
 
-async def write(engine: KVEngine, request: Request) -> Response | None:
+async def write_config(engine: KVEngine, request: Request) -> Response | None:
     """Update the configuration fields that the request provides."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
-        changes["max_versions"] = max_versions_of(request)
+        changes["max_versions"] = parse_max_versions(request)
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
         changes["delete_after"] = micros(request.get("delete_version_after"))
     with engine.view.transaction() as tx:
-        before = tx_config(tx)
+        before = load_config(tx)
         after = msgspec.structs.replace(before, **changes)
         if after != before:
             tx.put(CONFIG, record.encode(after))
@@ -58,7 +58,7 @@ _COMMANDS: Final = {
 }
 
 
-async def lacks_prefix(_engine: KVEngine, request: Request) -> Response | None:
+async def warn_missing_prefix(_engine: KVEngine, request: Request) -> Response | None:
     """Respond with a 404 and a warning that this mount is versioned."""
     command = _COMMANDS.get(request.operation, "get")
     told = (
@@ -78,8 +78,8 @@ PATHS = (
                 "When a version deletes itself, counted from its making; 0 for never, negative to forbid it."
             ),
         },
-        read=versioned(read),
-        update=versioned(write),
+        read=require_upgraded(read_config),
+        update=require_upgraded(write_config),
         setting=True,
         help="Configure the defaults of all secrets.",
     ),
@@ -88,12 +88,12 @@ PATHS = (
 FALLBACK_PATHS = (
     Path(
         "{path*}",
-        read=lacks_prefix,
-        update=lacks_prefix,
-        patch=lacks_prefix,
-        delete=lacks_prefix,
-        list=lacks_prefix,
-        scan=lacks_prefix,
+        read=warn_missing_prefix,
+        update=warn_missing_prefix,
+        patch=warn_missing_prefix,
+        delete=warn_missing_prefix,
+        list=warn_missing_prefix,
+        scan=warn_missing_prefix,
         arbitrary=True,
         help="Secrets of a versioned mount are below data/.",
     ),

@@ -13,7 +13,7 @@ _FAILED: Final = "custom_metadata validation failed"
 _TEXT = Text()
 
 
-def texts(given: dict[str, Any]) -> dict[str, str]:
+def stringify_values(given: dict[str, Any]) -> dict[str, str]:
     """Convert the map's scalar values to strings. Raises BadRequest if a value is a map or a list."""
     try:
         return {name: "" if value is None else str(_TEXT.coerce(value)) for name, value in given.items()}
@@ -21,7 +21,7 @@ def texts(given: dict[str, Any]) -> dict[str, str]:
         raise BadRequest(f"{_FAILED}: {error}") from error
 
 
-def checked(custom: dict[str, str]) -> dict[str, str]:
+def validate(custom: dict[str, str]) -> dict[str, str]:
     """Return the map unchanged, or raise BadRequest with every limit that it violates."""
     if len(custom) > KEYS_MAX:
         raise BadRequest(_format_errors(f"payload must contain at most {KEYS_MAX} keys, provided {len(custom)}"))
@@ -31,10 +31,10 @@ def checked(custom: dict[str, str]) -> dict[str, str]:
     return custom
 
 
-def merged(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, str]:
+def apply_patch(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, str]:
     """Apply a merge patch to the map; null removes a key."""
     kept = {name: value for name, value in (before or {}).items() if name not in patch}
-    return {**kept, **texts({name: value for name, value in patch.items() if value is not None})}
+    return {**kept, **stringify_values({name: value for name, value in patch.items() if value is not None})}
 
 
 def _list_violations(name: str, value: str) -> list[str]:

@@ -6,24 +6,24 @@ import msgspec
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import Author, identify_author
-from strongroom_node.engines.kv.body import checked, versioned_body
+from strongroom_node.engines.kv.body import extract_v2_body, validate_secret_json
 from strongroom_node.engines.kv.engine import (
     CONFIG,
     METADATA,
     VERSIONS,
     KVEngine,
-    changed,
-    data_key,
-    exists,
-    keys_written,
+    build_data_key,
+    build_v2_record_key,
+    list_written_keys,
     new_secret,
-    path_to_read,
-    path_to_write,
-    versioned_record,
+    rebuild_empty_response,
+    require_read_path,
+    require_write_path,
+    secret_exists,
 )
 from strongroom_node.engines.kv.merge_patch import merge_patch
-from strongroom_node.engines.kv.record import Config, Secret, Version
-from strongroom_node.engines.kv.upgrade import versioned
+from strongroom_node.engines.kv.record import Config, SecretMetadata, SecretVersion
+from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
 from strongroom_node.sdk.path import Path
@@ -35,26 +35,26 @@ _CONFIG_DEFAULT = Config()
 _CAS = Int()
 
 
-def asked_version(engine: KVEngine, request: Request) -> tuple[Secret, int, Version]:
+def resolve_requested_version(engine: KVEngine, request: Request) -> tuple[SecretMetadata, int, SecretVersion]:
     """Return the secret and version that a read requests. Raises NotFound.
 
     Without a positive version number, the latest version is selected.
     """
-    secret = engine.secret(path_to_read(request))
+    secret = engine.get_secret(require_read_path(request))
     if secret is None:
         raise NotFound
     number: int = request.fields.get("version", 0)
     if number <= 0:
         number = secret.current
-    version = secret.version(number)
+    version = secret.get_version(number)
     if version is None:
         raise NotFound
     return secret, number, version
 
 
-def stored_data(engine: KVEngine, secret: Secret, number: int) -> bytes:
+def load_version_data(engine: KVEngine, secret: SecretMetadata, number: int) -> bytes:
     """Return the JSON of a readable version. Raises NotFound if the version was trimmed in the meantime."""
-    body = engine.view.get(data_key(secret, number))
+    body = engine.view.get(build_data_key(secret, number))
     if body is None:
         raise NotFound
     return body
@@ -62,15 +62,15 @@ def stored_data(engine: KVEngine, secret: Secret, number: int) -> bytes:
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return a version's data and metadata, or only the metadata if the version is deleted or destroyed."""
-    secret, number, version = asked_version(engine, request)
+    secret, number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(number, version)
-    if version.is_gone(engine.now()):
+    if version.is_deleted_or_destroyed(engine.now()):
         return Response(data={"data": None, "metadata": metadata}, missing=True)
-    data = {"data": msgspec.Raw(stored_data(engine, secret, number)), "metadata": metadata}
+    data = {"data": msgspec.Raw(load_version_data(engine, secret, number)), "metadata": metadata}
     return Response(data=data, source=secret if number == secret.current else None)
 
 
-def cas_of(request: Request) -> int | None:
+def parse_cas(request: Request) -> int | None:
     """Return the check-and-set version of the request, or None. Raises BadRequest."""
     options: dict[str, Any] | None = request.fields.get("options")
     if not options or "cas" not in options:
@@ -82,7 +82,7 @@ def cas_of(request: Request) -> int | None:
     return number
 
 
-def check_cas(config: Config, secret: Secret | None, cas: int | None) -> None:
+def check_cas(config: Config, secret: SecretMetadata | None, cas: int | None) -> None:
     """Raise BadRequest if check-and-set is required but missing, or does not match the current version."""
     if cas is None:
         if config.cas_required or (secret is not None and secret.cas_required):
@@ -91,38 +91,38 @@ def check_cas(config: Config, secret: Secret | None, cas: int | None) -> None:
         raise BadRequest("check-and-set parameter did not match the current version")
 
 
-def tx_config(tx: Transaction) -> Config:
+def load_config(tx: Transaction) -> Config:
     """Read the mount's configuration within a transaction."""
     return tx.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
 
-def tx_secret(tx: Transaction, path: str) -> Secret | None:
+def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
     """Read a secret's record within a transaction."""
     return tx.get_checked(METADATA + path, record.decode_secret)
 
 
 def put_version(
-    tx: Transaction, path: str, config: Config, secret: Secret | None, body: bytes, now: int, author: Author
-) -> Secret:
+    tx: Transaction, path: str, config: Config, secret: SecretMetadata | None, body: bytes, now: int, author: Author
+) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
     before = secret or new_secret(now)
     after, trimmed = record.add_version(config, before, now, author)
-    tx.put(data_key(after, after.current), body)
+    tx.put(build_data_key(after, after.current), body)
     tx.put_checked(METADATA + path, record.encode(after), record.decode_secret, after)
     for number in trimmed:
-        tx.delete(data_key(after, number))
+        tx.delete(build_data_key(after, number))
     return after
 
 
-def _describe_latest_version(secret: Secret) -> dict[str, Any]:
+def _describe_latest_version(secret: SecretMetadata) -> dict[str, Any]:
     return secret.describe_version(secret.current, secret.versions[-1])
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
     """Add a version. Raises BadRequest if check-and-set fails."""
-    path, body, cas, now = path_to_write(request), versioned_body(request), cas_of(request), engine.now()
+    path, body, cas, now = require_write_path(request), extract_v2_body(request), parse_cas(request), engine.now()
     with engine.view.transaction() as tx:
-        config, secret = tx_config(tx), tx_secret(tx, path)
+        config, secret = load_config(tx), load_secret(tx, path)
         check_cas(config, secret, cas)
         secret = put_version(tx, path, config, secret, body, now, identify_author(request))
     await tx.commit()
@@ -131,19 +131,19 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
     """Add a version by applying a merge patch to the latest one. Raises NotFound if there is nothing to patch."""
-    path, change, cas, now = path_to_write(request), versioned_body(request), cas_of(request), engine.now()
+    path, change, cas, now = require_write_path(request), extract_v2_body(request), parse_cas(request), engine.now()
     with engine.view.transaction() as tx:
-        config, secret = tx_config(tx), tx_secret(tx, path)
+        config, secret = load_config(tx), load_secret(tx, path)
         if secret is None or not secret.versions:
             raise NotFound
-        if secret.versions[-1].is_gone(now):
+        if secret.versions[-1].is_deleted_or_destroyed(now):
             return Response(data=_describe_latest_version(secret), missing=True)
         check_cas(config, secret, cas)
-        before = tx.get(data_key(secret, secret.current))
+        before = tx.get(build_data_key(secret, secret.current))
         if before is None:
             raise NotFound
         secret = put_version(
-            tx, path, config, secret, checked(merge_patch(before, change)), now, identify_author(request)
+            tx, path, config, secret, validate_secret_json(merge_patch(before, change)), now, identify_author(request)
         )
     await tx.commit()
     return Response(data=_describe_latest_version(secret))
@@ -155,7 +155,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     if path.endswith("/"):
         return None
     with engine.view.transaction() as tx:
-        secret = tx_secret(tx, path)
+        secret = load_secret(tx, path)
         if secret is not None:
             changed = record.delete_versions(secret, {secret.current}, now, identify_author(request))
             if changed is not secret:
@@ -164,29 +164,36 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     return None
 
 
-async def again(engine: KVEngine, request: Request) -> Response | None:
+async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the response to a committed write from the current state of the version it added. Raises NotFound."""
-    await changed(engine, request)
+    await rebuild_empty_response(engine, request)
     if request.operation not in WRITES:
         return None
-    secret = engine.secret(request.fields["path"])
+    secret = engine.get_secret(request.fields["path"])
     if secret is None:
         raise NotFound
     folder = f"{VERSIONS}{secret.id}/"
-    numbers = [int(key.removeprefix(folder)) for key in keys_written(engine, request) if key.startswith(folder)]
-    version = secret.version(max(numbers, default=0))  # the others were trimmed
+    numbers = [int(key.removeprefix(folder)) for key in list_written_keys(engine, request) if key.startswith(folder)]
+    version = secret.get_version(max(numbers, default=0))  # the others were trimmed
     if version is None:
         raise NotFound
     return Response(data=secret.describe_version(max(numbers), version))
 
 
-async def root(_engine: KVEngine, _request: Request) -> Response | None:
+async def warn_bare_prefix(_engine: KVEngine, _request: Request) -> Response | None:
     """Respond with a 404 and a warning that the bare prefix is not a secret."""
     return Response(warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."], missing=True)
 
 
 PATHS = (
-    Path("data", read=root, update=root, patch=root, delete=root, help="The prefix of all secrets' data."),
+    Path(
+        "data",
+        read=warn_bare_prefix,
+        update=warn_bare_prefix,
+        patch=warn_bare_prefix,
+        delete=warn_bare_prefix,
+        help="The prefix of all secrets' data.",
+    ),
     Path(
         "data/{path+}",
         fields={
@@ -199,13 +206,13 @@ PATHS = (
             ),
             "options": Map("`cas`: the version that must be the newest, 0 for a secret without versions."),
         },
-        read=versioned(read),
-        update=versioned(write),
-        patch=versioned(patch),
-        delete=versioned(delete),
-        exists=exists,
-        record=versioned_record,
-        again=versioned(again),
+        read=require_upgraded(read),
+        update=require_upgraded(write),
+        patch=require_upgraded(patch),
+        delete=require_upgraded(delete),
+        exists=secret_exists,
+        record=build_v2_record_key,
+        again=require_upgraded(rebuild_response),
         answer={
             "data": Map("The secret; null for a version that was deleted.", secret=True),
             "metadata": Map("Number and times of the version, and the notes on the secret."),

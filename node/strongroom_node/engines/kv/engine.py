@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.record import Config, Secret
+from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
@@ -18,7 +18,7 @@ from strongroom_storage.crypto.entropy import random_base62
 CONFIG: Final = "config"
 METADATA: Final = "metadata/"
 VERSIONS: Final = "versions/"
-PLAIN: Final = "unversioned/"
+UNVERSIONED: Final = "unversioned/"
 """Prefix of KV v1 secrets. It is not shorter than `METADATA`, so every key still fits after an upgrade."""
 
 _CONFIG_DEFAULT: Final = Config()
@@ -52,26 +52,26 @@ class KVEngine(Engine):
         """Return the current time in microseconds since the epoch."""
         return micros(self.system.now())
 
-    def config(self) -> Config:
+    def get_config(self) -> Config:
         """Return the mount's configuration."""
         return self.view.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
-    def secret(self, path: str) -> Secret | None:
+    def get_secret(self, path: str) -> SecretMetadata | None:
         """Return a secret's record, or None."""
         return self.view.get_checked(METADATA + path, record.decode_secret)
 
 
-def new_secret(now: int) -> Secret:
+def new_secret(now: int) -> SecretMetadata:
     """Create a record with no versions and a new random ID."""
-    return Secret(id=random_base62(_ID_CHARACTERS), created=now, updated=now)
+    return SecretMetadata(id=random_base62(_ID_CHARACTERS), created=now, updated=now)
 
 
-def data_key(secret: Secret, number: int) -> str:
+def build_data_key(secret: SecretMetadata, number: int) -> str:
     """Return the storage key of a version's data."""
     return f"{VERSIONS}{secret.id}/{number}"
 
 
-def path_to_read(request: Request) -> str:
+def require_read_path(request: Request) -> str:
     """Return the secret's path. Raises NotFound if it is empty or ends with a slash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
@@ -79,7 +79,7 @@ def path_to_read(request: Request) -> str:
     return path
 
 
-def path_to_write(request: Request) -> str:
+def require_write_path(request: Request) -> str:
     """Return the secret's path. Raises BadRequest if it is empty or ends with a slash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
@@ -87,36 +87,38 @@ def path_to_write(request: Request) -> str:
     return path
 
 
-def exists(engine: KVEngine, request: Request) -> bool:
+def secret_exists(engine: KVEngine, request: Request) -> bool:
     """Return whether the secret exists, even if not yet upgraded. This makes a write an update, not a create."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return False
-    return engine.secret(path) is not None or (not engine.is_upgraded and engine.view.index_of(PLAIN + path) > 0)
+    return engine.get_secret(path) is not None or (
+        not engine.is_upgraded and engine.view.index_of(UNVERSIONED + path) > 0
+    )
 
 
-def keys_written(engine: KVEngine, request: Request) -> list[str]:
+def list_written_keys(engine: KVEngine, request: Request) -> list[str]:
     """Return the mount-relative keys that the request wrote on another node; see `Path.again`."""
     prefix = engine.view.prefix
     return [key.removeprefix(prefix) for key in request.written if key.startswith(prefix)]
 
 
-async def changed(engine: KVEngine, request: Request) -> Response | None:
+async def rebuild_empty_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the empty response to a committed KV v2 write. Raises NotFound if the keys belong to another write."""
-    keys, path = keys_written(engine, request), request.fields["path"]
-    if METADATA + path not in keys or PLAIN + path in keys:  # an upgrade writes both
+    keys, path = list_written_keys(engine, request), request.fields["path"]
+    if METADATA + path not in keys or UNVERSIONED + path in keys:  # an upgrade writes both
         raise NotFound
     return None
 
 
-def versioned_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
+def build_v2_record_key(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v2 secret's record, which changes with every version."""
     return _build_record_key(METADATA, names["path"])
 
 
-def plain_record(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
+def build_v1_record_key(_engine: KVEngine, names: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v1 secret."""
-    return _build_record_key(PLAIN, names["path"])
+    return _build_record_key(UNVERSIONED, names["path"])
 
 
 def _build_record_key(folder: str, path: str) -> str | None:

@@ -7,21 +7,21 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import custom_metadata, record
-from strongroom_node.engines.kv.data import root, tx_config, tx_secret
+from strongroom_node.engines.kv.data import load_config, load_secret, warn_bare_prefix
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
     METADATA,
     KVEngine,
-    changed,
-    data_key,
-    exists,
+    build_data_key,
+    build_v2_record_key,
     new_secret,
-    path_to_read,
-    path_to_write,
-    versioned_record,
+    rebuild_empty_response,
+    require_read_path,
+    require_write_path,
+    secret_exists,
 )
-from strongroom_node.engines.kv.record import VERSIONS_MAX, Secret
-from strongroom_node.engines.kv.upgrade import versioned
+from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
+from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
 from strongroom_node.sdk.path import Path
@@ -38,11 +38,11 @@ _EXCLUDE_DELETED: Final = Bool("When listing, omit secrets whose current version
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return a secret's metadata."""
-    secret = engine.secret(path_to_read(request))
+    secret = engine.get_secret(require_read_path(request))
     return None if secret is None else Response(data=secret.describe())
 
 
-def max_versions_of(request: Request) -> int:
+def parse_max_versions(request: Request) -> int:
     """Return the request's `max_versions`. Raises BadRequest if it is out of range."""
     number = int(request.get("max_versions", 0))
     if not 0 <= number <= VERSIONS_MAX:
@@ -54,7 +54,7 @@ def _parse_changes(request: Request) -> dict[str, Any]:
     """Return the record fields that the request sets, except `custom`."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
-        changes["max_versions"] = max_versions_of(request)
+        changes["max_versions"] = parse_max_versions(request)
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
@@ -64,13 +64,15 @@ def _parse_changes(request: Request) -> dict[str, Any]:
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
     """Update the fields that the request provides; `custom_metadata` is replaced entirely."""
-    path, changes, now = path_to_write(request), _parse_changes(request), engine.now()
+    path, changes, now = require_write_path(request), _parse_changes(request), engine.now()
     if request.has("custom_metadata"):
-        changes["custom"] = custom_metadata.checked(custom_metadata.texts(request.get("custom_metadata"))) or None
+        changes["custom"] = (
+            custom_metadata.validate(custom_metadata.stringify_values(request.get("custom_metadata"))) or None
+        )
     if not changes:
         return None
     with engine.view.transaction() as tx:
-        config, before = tx_config(tx), tx_secret(tx, path) or new_secret(now)
+        config, before = load_config(tx), load_secret(tx, path) or new_secret(now)
         tx.put(METADATA + path, record.encode(msgspec.structs.replace(before, **changes)))
     await tx.commit()
     return _build_write_response(changes, config.cas_required)
@@ -78,13 +80,13 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
     """Merge the provided fields; null resets a field. Raises NotFound if the secret does not exist."""
-    path, changes = path_to_write(request), _parse_changes(request)
+    path, changes = require_write_path(request), _parse_changes(request)
     resets: dict[str, Any] = {"max_versions": 0, "cas_required": False}
     changes.update({name: value for name, value in resets.items() if _is_null(request, name)})
     if _is_null(request, "delete_version_after"):
         changes["delete_after"] = 0
     with engine.view.transaction() as tx:
-        config, before = tx_config(tx), tx_secret(tx, path)
+        config, before = load_config(tx), load_secret(tx, path)
         if before is None:
             raise NotFound
         custom = _patch_custom_metadata(request, before)
@@ -95,18 +97,18 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
     return _build_write_response(changes, config.cas_required)
 
 
-async def again(engine: KVEngine, request: Request) -> Response | None:
+async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
-    await changed(engine, request)
-    return _build_write_response(_parse_changes(request), engine.config().cas_required)
+    await rebuild_empty_response(engine, request)
+    return _build_write_response(_parse_changes(request), engine.get_config().cas_required)
 
 
-def _patch_custom_metadata(request: Request, before: Secret) -> dict[str, str] | None:
+def _patch_custom_metadata(request: Request, before: SecretMetadata) -> dict[str, str] | None:
     if _is_null(request, "custom_metadata"):
         return None
     if not request.has("custom_metadata"):
         return before.custom
-    return custom_metadata.checked(custom_metadata.merged(before.custom, request.get("custom_metadata"))) or None
+    return custom_metadata.validate(custom_metadata.apply_patch(before.custom, request.get("custom_metadata"))) or None
 
 
 def _is_null(request: Request, name: str) -> bool:
@@ -124,11 +126,11 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     if not path or path.endswith("/"):
         return None
     with engine.view.transaction() as tx:
-        secret = tx_secret(tx, path)
+        secret = load_secret(tx, path)
         if secret is not None:
             tx.delete(METADATA + path)
-            for number in range(secret.first, secret.current + 1):
-                tx.delete(data_key(secret, number))
+            for number in range(secret.first_version, secret.current + 1):
+                tx.delete(build_data_key(secret, number))
     await tx.commit()
     return None
 
@@ -152,7 +154,9 @@ async def _list_secrets(
     now, prefix = engine.now(), folder.removesuffix("/") + "/" if folder else ""
     names: list[str] = []
     while batch := read_page(METADATA + folder, after, FILTER_BATCH_KEYS):
-        names += (name for name in batch if name.endswith("/") or not _is_deleted(engine.secret(prefix + name), now))
+        names += (
+            name for name in batch if name.endswith("/") or not _is_deleted(engine.get_secret(prefix + name), now)
+        )
         if 0 < limit <= len(names):
             return listing(names[:limit])
         after = batch[-1]
@@ -160,7 +164,7 @@ async def _list_secrets(
     return listing(names)
 
 
-def _is_deleted(secret: Secret | None, now: int) -> bool:
+def _is_deleted(secret: SecretMetadata | None, now: int) -> bool:
     return secret is not None and bool(secret.versions) and secret.versions[-1].is_deleted(now)
 
 
@@ -172,12 +176,12 @@ PATHS = (
     Path(
         "metadata",
         fields={**PAGE_FIELDS, "exclude_deleted": _EXCLUDE_DELETED},
-        read=root,
-        update=root,
-        patch=root,
-        delete=root,
-        list=versioned(list_keys),
-        scan=versioned(scan_keys),
+        read=warn_bare_prefix,
+        update=warn_bare_prefix,
+        patch=warn_bare_prefix,
+        delete=warn_bare_prefix,
+        list=require_upgraded(list_keys),
+        scan=require_upgraded(scan_keys),
         listing=_locate_listing,
         help="List the secrets of the mount.",
     ),
@@ -191,16 +195,16 @@ PATHS = (
             "delete_version_after": Duration("When a version deletes itself, counted from its making; 0 for never."),
             "custom_metadata": Map("Notes on the secret: at most 64 texts."),
         },
-        read=versioned(read),
-        update=versioned(write),
-        patch=versioned(patch),
-        delete=versioned(delete),
-        list=versioned(list_keys),
-        scan=versioned(scan_keys),
-        exists=exists,
+        read=require_upgraded(read),
+        update=require_upgraded(write),
+        patch=require_upgraded(patch),
+        delete=require_upgraded(delete),
+        list=require_upgraded(list_keys),
+        scan=require_upgraded(scan_keys),
         listing=_locate_listing,
-        record=versioned_record,
-        again=versioned(again),
+        exists=secret_exists,
+        record=build_v2_record_key,
+        again=require_upgraded(rebuild_response),
         help="Configure, read, list and remove secrets.",
     ),
 )

@@ -1,6 +1,6 @@
 """The record of a versioned secret, and the logic for its versions. Secret data is stored separately.
 
-The functions are pure: each takes a `Secret` and returns a new one. Timestamps are microseconds since the epoch,
+The functions are pure: each takes a record and returns a new one. Timestamps are microseconds since the epoch,
 durations are microseconds, and 0 means unset.
 """
 
@@ -32,10 +32,10 @@ class Config(msgspec.Struct, frozen=True, array_like=True):
     delete_after: int = 0
 
 
-class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One version: when it was created, when it is or will be deleted (0: never), whether its data are destroyed.
 
-    `created_by` and `deleted_by` are keys of `Secret.authors`, 0 if unknown.
+    `created_by` and `deleted_by` are keys of `SecretMetadata.authors`, 0 if unknown.
     """
 
     created: int
@@ -48,7 +48,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """Check whether the deletion time has passed."""
         return 0 < self.deleted <= now
 
-    def is_gone(self, now: int) -> bool:
+    def is_deleted_or_destroyed(self, now: int) -> bool:
         """Return whether the version is deleted or destroyed."""
         return self.destroyed or 0 < self.deleted <= now
 
@@ -63,8 +63,8 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
         }
 
 
-class Secret(msgspec.Struct, frozen=True, array_like=True):
-    """A secret's record. `versions` holds every number from `first` to `current` without a gap.
+class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
+    """A secret's record. `versions` holds every number from `first_version` to `current` without a gap.
 
     `id` is part of the storage prefix of its data. `oldest` is Vault's `oldest_version`: 0 until the number of versions
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
@@ -76,7 +76,7 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
     updated: int
     current: int = 0
     oldest: int = 0
-    versions: tuple[Version, ...] = ()
+    versions: tuple[SecretVersion, ...] = ()
     max_versions: int = 0
     cas_required: bool = False
     delete_after: int = 0
@@ -85,16 +85,16 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
     updated_by: int = 0
 
     @property
-    def first(self) -> int:
+    def first_version(self) -> int:
         """Return the number of the oldest retained version."""
         return self.current - len(self.versions) + 1
 
-    def version(self, number: int) -> Version | None:
+    def get_version(self, number: int) -> SecretVersion | None:
         """Return a version by number, or None if it never existed or was trimmed."""
         at = number - self.current + len(self.versions) - 1
         return self.versions[at] if 0 <= at < len(self.versions) else None
 
-    def describe_version(self, number: int, version: Version) -> dict[str, Any]:
+    def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:
         """Describe a version for the response to a data read or write."""
         return {
             "created_time": format_micros(version.created),
@@ -117,11 +117,13 @@ class Secret(msgspec.Struct, frozen=True, array_like=True):
             "max_versions": self.max_versions,
             "oldest_version": self.oldest,
             "updated_time": format_micros(self.updated),
-            "versions": {str(self.first + at): version.describe(authors) for at, version in enumerate(self.versions)},
+            "versions": {
+                str(self.first_version + at): version.describe(authors) for at, version in enumerate(self.versions)
+            },
         }
 
 
-def deletion_time(config: Config, secret: Secret, now: int) -> int:
+def compute_deletion_time(config: Config, secret: SecretMetadata, now: int) -> int:
     """Return the automatic deletion time of a version created or undeleted now; 0 means never.
 
     If both the mount and the secret set a period, the shorter one applies.
@@ -132,16 +134,16 @@ def deletion_time(config: Config, secret: Secret, now: int) -> int:
     return now + min(periods) if periods else 0
 
 
-def versions_kept(config: Config, secret: Secret) -> int:
+def resolve_max_versions(config: Config, secret: SecretMetadata) -> int:
     """Return the number of versions to retain: the larger of the mount's and the secret's limit."""
     return max(config.max_versions, secret.max_versions) or VERSIONS_DEFAULT
 
 
-def add_version(config: Config, secret: Secret, now: int, author: Author) -> tuple[Secret, range]:
+def add_version(config: Config, secret: SecretMetadata, now: int, author: Author) -> tuple[SecretMetadata, range]:
     """Add a version. Return the new record, and the numbers of the versions that this trims."""
     authors, author_key = _intern_author(secret, author)
-    versions = (*secret.versions, Version(now, deletion_time(config, secret, now), False, author_key))
-    current, oldest, kept = secret.current + 1, secret.oldest, versions_kept(config, secret)
+    versions = (*secret.versions, SecretVersion(now, compute_deletion_time(config, secret, now), False, author_key))
+    current, oldest, kept = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
     first = current - len(versions) + 1
     trimmed = range(first, first)
     if current - oldest >= kept:
@@ -154,42 +156,50 @@ def add_version(config: Config, secret: Secret, now: int, author: Author) -> tup
     return changed, trimmed
 
 
-def delete_versions(secret: Secret, numbers: set[int], now: int, author: Author) -> Secret:
+def delete_versions(secret: SecretMetadata, numbers: set[int], now: int, author: Author) -> SecretMetadata:
     """Mark readable versions as deleted."""
     authors, author_key = _intern_author(secret, author)
 
-    def delete(version: Version) -> Version:
-        return version if version.is_gone(now) else msgspec.structs.replace(version, deleted=now, deleted_by=author_key)
+    def delete(version: SecretVersion) -> SecretVersion:
+        return (
+            version
+            if version.is_deleted_or_destroyed(now)
+            else msgspec.structs.replace(version, deleted=now, deleted_by=author_key)
+        )
 
     return _change_versions(secret, numbers, delete, authors=authors, updated_by=author_key)
 
 
-def undelete_versions(config: Config, secret: Secret, numbers: set[int], now: int, author: Author) -> Secret:
+def undelete_versions(
+    config: Config, secret: SecretMetadata, numbers: set[int], now: int, author: Author
+) -> SecretMetadata:
     """Make deleted versions readable, and restart their `delete_version_after` period."""
-    deleted = deletion_time(config, secret, now)
+    deleted = compute_deletion_time(config, secret, now)
     authors, author_key = _intern_author(secret, author)
 
-    def undelete(version: Version) -> Version:
+    def undelete(version: SecretVersion) -> SecretVersion:
         return version if version.destroyed else msgspec.structs.replace(version, deleted=deleted, deleted_by=0)
 
     return _change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key)
 
 
-def destroy_versions(secret: Secret, numbers: set[int]) -> Secret:
+def destroy_versions(secret: SecretMetadata, numbers: set[int]) -> SecretMetadata:
     """Mark versions as destroyed; the caller deletes their data. As in Vault, this records no author."""
     return _change_versions(secret, numbers, lambda version: msgspec.structs.replace(version, destroyed=True))
 
 
-def _change_versions(secret: Secret, numbers: set[int], change: Callable[[Version], Version], **fields: Any) -> Secret:
+def _change_versions(
+    secret: SecretMetadata, numbers: set[int], change: Callable[[SecretVersion], SecretVersion], **fields: Any
+) -> SecretMetadata:
     """Apply a change to the versions that exist, and set `fields`. Return the same object if no version changes."""
     versions = tuple(
         change(version) if number in numbers else version
-        for number, version in enumerate(secret.versions, secret.first)
+        for number, version in enumerate(secret.versions, secret.first_version)
     )
     return secret if versions == secret.versions else msgspec.structs.replace(secret, versions=versions, **fields)
 
 
-def _intern_author(secret: Secret, author: Author) -> tuple[dict[int, Author], int]:
+def _intern_author(secret: SecretMetadata, author: Author) -> tuple[dict[int, Author], int]:
     """Return the secret's authors including this one, and its key.
 
     Adding an author evicts the unreferenced ones, and above AUTHORS_MAX those of the oldest versions. Keys only grow,
@@ -205,5 +215,5 @@ def _intern_author(secret: Secret, author: Author) -> tuple[dict[int, Author], i
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode_secret = msgspec.msgpack.Decoder(Secret).decode
+decode_secret = msgspec.msgpack.Decoder(SecretMetadata).decode
 decode_config = msgspec.msgpack.Decoder(Config).decode

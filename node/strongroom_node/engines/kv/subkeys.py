@@ -4,34 +4,34 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.engines.kv.data import asked_version, stored_data
+from strongroom_node.engines.kv.data import load_version_data, resolve_requested_version
 from strongroom_node.engines.kv.engine import KVEngine
-from strongroom_node.engines.kv.upgrade import versioned
+from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-def shape(value: dict[str, Any], depth: int) -> dict[str, Any]:
+def strip_values(value: dict[str, Any], depth: int) -> dict[str, Any]:
     """Replace leaves, empty maps and everything below `depth` levels (0: unlimited) with null.
 
     The nesting limit on stored secrets bounds the recursion.
     """
     return {
-        name: shape(inner, depth - 1) if isinstance(inner, dict) and inner and depth != 1 else None
+        name: strip_values(inner, depth - 1) if isinstance(inner, dict) and inner and depth != 1 else None
         for name, inner in value.items()
     }
 
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return the keys of a version, with null for every value."""
-    secret, number, version = asked_version(engine, request)
+    secret, number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(number, version)
-    if version.is_gone(engine.now()):
+    if version.is_deleted_or_destroyed(engine.now()):
         return Response(data={"subkeys": None, "metadata": metadata}, missing=True)
-    data = msgspec.json.decode(stored_data(engine, secret, number))
-    subkeys = shape(data, max(0, int(request.get("depth", 0))))
+    data = msgspec.json.decode(load_version_data(engine, secret, number))
+    subkeys = strip_values(data, max(0, int(request.get("depth", 0))))
     return Response(data={"subkeys": subkeys, "metadata": metadata})
 
 
@@ -43,7 +43,7 @@ PATHS = (
             "version": Int("Version to read; the newest if not positive.", query=True),
             "depth": Int("How many levels of maps to show; all if not positive.", query=True),
         },
-        read=versioned(read),
+        read=require_upgraded(read),
         help="Read the keys of a secret without their values.",
     ),
 )

@@ -11,15 +11,15 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import METADATA, PLAIN, Handler, KVEngine, data_key, new_secret
-from strongroom_node.engines.kv.record import Version
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, Handler, KVEngine, build_data_key, new_secret
+from strongroom_node.engines.kv.record import SecretVersion
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
-STEP_SECRETS_MAX: Final = 256
-STEP_BYTES_MAX: Final = 2 << 20
+BATCH_SECRETS_MAX: Final = 256
+BATCH_BYTES_MAX: Final = 2 << 20
 """One transaction: a few milliseconds on the event loop, and well below the largest transaction (8 MiB)."""
 REQUEST_SECONDS_MAX: Final = 0.5
 """Time that one request spends on the upgrade before it tells the caller to retry."""
@@ -30,47 +30,47 @@ _UPGRADING: Final = (
 )
 
 
-def versioned(handler: Handler) -> Handler:
+def require_upgraded(handler: Handler) -> Handler:
     """Wrap a handler so that it runs only after the upgrade is complete. Until then it raises BadRequest."""
 
     @wraps(handler)
     async def run(engine: KVEngine, request: Request) -> Response | None:
         if not engine.is_upgraded:
-            await finish(engine)
+            await finish_upgrade(engine)
         return await handler(engine, request)
 
     return run
 
 
-async def finish(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
+async def finish_upgrade(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
     """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
     waited = engine.upgrading.locked()
     async with engine.upgrading:
         deadline = time.monotonic() + seconds_max
-        while not engine.is_upgraded and engine.view.walk(PLAIN, limit=1):
+        while not engine.is_upgraded and engine.view.walk(UNVERSIONED, limit=1):
             if waited or time.monotonic() > deadline:
                 raise BadRequest(_UPGRADING)
             with engine.view.transaction() as tx:
-                done = step(tx, engine.now())
+                done = upgrade_batch(tx, engine.now())
             await tx.commit()
             waited = done == 0  # all remaining secrets are in flight in another request
         engine.is_upgraded = True
 
 
-def step(tx: Transaction, now: int) -> int:
+def upgrade_batch(tx: Transaction, now: int) -> int:
     """Upgrade the next batch of secrets in one transaction, and return their number."""
-    paths = tx.walk(PLAIN, limit=STEP_SECRETS_MAX)
+    paths = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX)
     done = size = 0
     for path in paths:
-        body = tx.get(PLAIN + path)
-        tx.delete(PLAIN + path)
+        body = tx.get(UNVERSIONED + path)
+        tx.delete(UNVERSIONED + path)
         done += 1
         if body is None or tx.get(METADATA + path) is not None:
             continue
-        secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(Version(now),))
+        secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(SecretVersion(now),))
         tx.put(METADATA + path, record.encode(secret))
-        tx.put(data_key(secret, 1), body)
+        tx.put(build_data_key(secret, 1), body)
         size += len(body)
-        if size > STEP_BYTES_MAX:
+        if size > BATCH_BYTES_MAX:
             break
     return done

@@ -4,15 +4,15 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.engines.kv.body import decode_members, whole_body
+from strongroom_node.engines.kv.body import decode_members, extract_v1_body
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
-    PLAIN,
+    UNVERSIONED,
     KVEngine,
-    keys_written,
-    path_to_read,
-    path_to_write,
-    plain_record,
+    build_v1_record_key,
+    list_written_keys,
+    require_read_path,
+    require_write_path,
 )
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -23,7 +23,7 @@ from strongroom_node.sdk.response import Response, listing
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return the secret and its lease duration."""
-    stored = engine.view.get(PLAIN + path_to_read(request))
+    stored = engine.view.get(UNVERSIONED + require_read_path(request))
     if stored is None:
         return None
     members = decode_members(stored)
@@ -46,12 +46,12 @@ def _resolve_lease_seconds(engine: KVEngine, members: dict[str, msgspec.Raw]) ->
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
     """Replace the secret with the request body."""
-    path = path_to_write(request)
+    path = require_write_path(request)
     if not request.data:
         raise BadRequest("missing data fields")
-    body = whole_body(request)
+    body = extract_v1_body(request)
     with engine.view.transaction() as tx:
-        tx.put(PLAIN + path, body)
+        tx.put(UNVERSIONED + path, body)
     await tx.commit()
     return None
 
@@ -61,32 +61,32 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     path: str = request.fields["path"]
     if path and not path.endswith("/"):
         with engine.view.transaction() as tx:
-            tx.delete(PLAIN + path)
+            tx.delete(UNVERSIONED + path)
         await tx.commit()
     return None
 
 
-async def again(engine: KVEngine, request: Request) -> Response | None:
+async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
-    if keys_written(engine, request) != [PLAIN + request.fields["path"]]:
+    if list_written_keys(engine, request) != [UNVERSIONED + request.fields["path"]]:
         raise NotFound
     return None
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:
     """List the names one level below the path."""
-    return listing(engine.view.list_page(PLAIN + request.fields["path"], *request.page))
+    return listing(engine.view.list_page(UNVERSIONED + request.fields["path"], *request.page))
 
 
 async def scan_keys(engine: KVEngine, request: Request) -> Response | None:
     """List all keys below the path, recursively."""
-    return listing(engine.view.walk(PLAIN + request.fields["path"], *request.page))
+    return listing(engine.view.walk(UNVERSIONED + request.fields["path"], *request.page))
 
 
-def exists(engine: KVEngine, request: Request) -> bool:
+def secret_exists(engine: KVEngine, request: Request) -> bool:
     """Return whether the secret exists, which makes a write an update."""
     path: str = request.fields["path"]
-    return bool(path) and not path.endswith("/") and engine.view.get(PLAIN + path) is not None
+    return bool(path) and not path.endswith("/") and engine.view.get(UNVERSIONED + path) is not None
 
 
 PATHS = (
@@ -96,9 +96,9 @@ PATHS = (
         read=read,
         update=write,
         delete=delete,
-        exists=exists,
-        record=plain_record,
-        again=again,
+        exists=secret_exists,
+        record=build_v1_record_key,
+        again=rebuild_response,
         arbitrary=True,
         help="Store, read and delete secrets.",
         description="The body of a write is the secret: any JSON object with at least one key. A key `ttl` sets the "
@@ -109,7 +109,7 @@ PATHS = (
         fields=LIST_FIELDS,
         list=list_keys,
         scan=scan_keys,
-        listing=lambda _engine, captures: PLAIN + captures["path"],
+        listing=lambda _engine, captures: UNVERSIONED + captures["path"],
         help="List secrets.",
     ),
 )

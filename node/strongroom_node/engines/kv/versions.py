@@ -4,9 +4,15 @@ from typing import Final
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import identify_author
-from strongroom_node.engines.kv.data import tx_config, tx_secret
-from strongroom_node.engines.kv.engine import METADATA, KVEngine, changed, data_key, path_to_write
-from strongroom_node.engines.kv.upgrade import versioned
+from strongroom_node.engines.kv.data import load_config, load_secret
+from strongroom_node.engines.kv.engine import (
+    METADATA,
+    KVEngine,
+    build_data_key,
+    rebuild_empty_response,
+    require_write_path,
+)
+from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Int, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -36,12 +42,12 @@ def _require_version_numbers(request: Request, message: str) -> set[int]:
 async def delete(engine: KVEngine, request: Request) -> Response | None:
     """Soft-delete versions."""
     path, numbers, now = (
-        path_to_write(request),
+        require_write_path(request),
         _require_version_numbers(request, "No version number provided"),
         engine.now(),
     )
     with engine.view.transaction() as tx:
-        secret = tx_secret(tx, path)
+        secret = load_secret(tx, path)
         if secret is not None:
             changed = record.delete_versions(secret, numbers, now, identify_author(request))
             if changed is not secret:
@@ -53,15 +59,15 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 async def undelete(engine: KVEngine, request: Request) -> Response | None:
     """Restore soft-deleted versions."""
     path, numbers, now = (
-        path_to_write(request),
+        require_write_path(request),
         _require_version_numbers(request, "No version number provided"),
         engine.now(),
     )
     with engine.view.transaction() as tx:
-        secret = tx_secret(tx, path)
+        secret = load_secret(tx, path)
         if secret is not None:
             changed = record.undelete_versions(
-                tx_config(tx), secret, numbers, now, identify_author(request, "undelete")
+                load_config(tx), secret, numbers, now, identify_author(request, "undelete")
             )
             if changed is not secret:
                 tx.put(METADATA + path, record.encode(changed))
@@ -71,15 +77,15 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
 
 async def destroy(engine: KVEngine, request: Request) -> Response | None:
     """Permanently delete the data of versions."""
-    path, numbers = path_to_write(request), _require_version_numbers(request, "no version number provided")
+    path, numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
-        secret = tx_secret(tx, path)
+        secret = load_secret(tx, path)
         if secret is not None and (changed := record.destroy_versions(secret, numbers)) is not secret:
             tx.put(METADATA + path, record.encode(changed))
             for number in sorted(numbers):
-                version = changed.version(number)
+                version = changed.get_version(number)
                 if version is not None and version.destroyed:
-                    tx.delete(data_key(changed, number))
+                    tx.delete(build_data_key(changed, number))
     await tx.commit()
     return None
 
@@ -89,16 +95,28 @@ _FIELDS: Final[dict[str, Field]] = {
     "versions": _Versions("Numbers of the versions."),
 }
 
-_AGAIN: Final = versioned(changed)
+_REBUILD_RESPONSE: Final = require_upgraded(rebuild_empty_response)
 
 PATHS = (
     Path(
         "delete/{path+}",
         fields=_FIELDS,
-        update=versioned(delete),
-        again=_AGAIN,
+        update=require_upgraded(delete),
+        again=_REBUILD_RESPONSE,
         help="Delete versions; they can be undeleted.",
     ),
-    Path("undelete/{path+}", fields=_FIELDS, update=versioned(undelete), again=_AGAIN, help="Undelete versions."),
-    Path("destroy/{path+}", fields=_FIELDS, update=versioned(destroy), again=_AGAIN, help="Destroy versions for ever."),
+    Path(
+        "undelete/{path+}",
+        fields=_FIELDS,
+        update=require_upgraded(undelete),
+        again=_REBUILD_RESPONSE,
+        help="Undelete versions.",
+    ),
+    Path(
+        "destroy/{path+}",
+        fields=_FIELDS,
+        update=require_upgraded(destroy),
+        again=_REBUILD_RESPONSE,
+        help="Destroy versions for ever.",
+    ),
 )

@@ -1,8 +1,8 @@
 """The PKI engine: each mount is a certificate authority (CA)."""
 
 from strongroom_node.engines.pki.acme import directory as acme
-from strongroom_node.engines.pki.acme.records import remove_due
-from strongroom_node.engines.pki.crl_publisher import keep_current
+from strongroom_node.engines.pki.acme.records import delete_due_records
+from strongroom_node.engines.pki.crl_publisher import refresh_crls
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.paths import (
     crl,
@@ -24,11 +24,11 @@ from strongroom_node.engines.pki.paths import (
 from strongroom_node.sdk.engine import EngineType
 
 
-async def tend(engine: PKIEngine) -> None:
+async def run_periodic_work(engine: PKIEngine) -> None:
     """Run a mount's periodic work: rebuild CRLs that expire soon, tidy, and delete expired ACME records."""
-    await keep_current(engine)
-    await tidy.tend(engine)
-    await remove_due(engine)
+    await refresh_crls(engine)
+    await tidy.run_periodic_tidy(engine)
+    await delete_due_records(engine)
 
 
 ENGINE = EngineType(
@@ -54,7 +54,7 @@ ENGINE = EngineType(
         *urls.PATHS,
     ),
     secrets=(revoke.LEASE,),
-    periodic=tend,
+    periodic=run_periodic_work,
     help="Make or import an authority, write a role that says what may be issued, and ask `issue` for a key with its "
     "certificate, or `sign` for a certificate for a CSR.",
 )

@@ -9,11 +9,11 @@ T = TypeVar("T")
 Steps = Generator[None, None, T]
 """A job that yields between steps. It runs outside the request's task, possibly in a thread, so it uses no store."""
 
-AT_ONCE_MAX: Final = 32
+BATCH_JOBS_MAX: Final = 32
 """Requests per batch before the event loop runs other work: 7 ms with P-256."""
 
 
-class Together:
+class BatchScheduler:
     """A scheduler that runs the same step of many certificate jobs consecutively, for CPU cache locality.
 
     The code and tables for a whole certificate exceed the CPU caches, but those for one step fit. With batches of 32
@@ -24,23 +24,23 @@ class Together:
         """Start with an empty queue."""
         self._waiting: list[tuple[asyncio.Future[Any], Steps[Any]]] = []
 
-    def follow(self, steps: Steps[T]) -> asyncio.Future[T]:
+    def run_steps(self, steps: Steps[T]) -> asyncio.Future[T]:
         """Schedule `steps` in lockstep with other requests, and return a future for the result or exception."""
         loop = asyncio.get_running_loop()
         if not self._waiting:
-            loop.call_soon(self._work)
+            loop.call_soon(self._run_batch)
         done: asyncio.Future[T] = loop.create_future()
         self._waiting.append((done, steps))
         return done
 
     def run(self, work: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         """Schedule a function call as a job with one step."""
-        return self.follow(one_step(work, *args))
+        return self.run_steps(wrap_as_job(work, *args))
 
-    def _work(self) -> None:
-        now, self._waiting = self._waiting[:AT_ONCE_MAX], self._waiting[AT_ONCE_MAX:]
+    def _run_batch(self) -> None:
+        now, self._waiting = self._waiting[:BATCH_JOBS_MAX], self._waiting[BATCH_JOBS_MAX:]
         if self._waiting:
-            asyncio.get_running_loop().call_soon(self._work)
+            asyncio.get_running_loop().call_soon(self._run_batch)
         now = [each for each in now if not each[0].cancelled()]
         while now:
             going, now = now, []
@@ -55,13 +55,13 @@ class Together:
                     now.append(each)
 
 
-def one_step(work: Callable[..., T], *args: Any) -> Steps[T]:
+def wrap_as_job(work: Callable[..., T], *args: Any) -> Steps[T]:
     """Wrap a function call as a job with one step."""
     yield from ()
     return work(*args)
 
 
-def alone(steps: Steps[T]) -> T:
+def run_unbatched(steps: Steps[T]) -> T:
     """Run all steps of a job without interleaving, for use in a thread."""
     while True:
         try:

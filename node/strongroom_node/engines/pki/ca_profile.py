@@ -7,10 +7,10 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import ExtensionOID
 
-from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.role_policy import Allowed
+from strongroom_node.engines.pki.records import CertificateURLs, Role
+from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509 import der, name_constraints
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import (
     BasicConstraints,
@@ -21,11 +21,11 @@ from strongroom_node.engines.pki.x509.extensions import (
 )
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.template import (
-    Contents,
+    CertificateTemplate,
     Extensions,
     add_basic_constraints,
     add_key_usage,
-    leaf_contents,
+    build_leaf_template,
     list_unknown_usages,
     parse_key_usage,
 )
@@ -82,7 +82,7 @@ def build_ca_role(request: Request) -> Role:
     )
 
 
-def list_ca_warnings(request: Request, role: Role, allowed: Allowed) -> list[str]:
+def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> list[str]:
     """Return the warnings that every request for a CA certificate can cause."""
     ineffective = [
         f'{field} takes domains, not URIs: "{text[:200]}" matches no name'
@@ -111,20 +111,20 @@ def choose_path_length(request: Request, issuer_limit: int | None = None, csr: C
     return min((limit for limit in limits if limit is not None and limit >= 0), default=None)
 
 
-def build_ca_contents(
+def build_ca_template(
     request: Request,
     role: Role,
-    allowed: Allowed,
-    addresses: Addresses,
+    allowed: ApprovedRequest,
+    addresses: CertificateURLs,
     issuer_limit: int | None = None,
     csr: CSR | None = None,
-) -> tuple[Contents, int | None]:
+) -> tuple[CertificateTemplate, int | None]:
     """Build the contents of a CA certificate, and return its path length too. Raises BadRequest.
 
     `issuer_limit` is the issuer's path length. The subject, extensions and constraints of `csr` are copied.
     A thousand name constraints take 15 ms, so call this in a thread.
     """
-    contents = leaf_contents(role, allowed, addresses, csr)
+    contents = build_leaf_template(role, allowed, addresses, csr)
     path_length = choose_path_length(request, issuer_limit, csr)
     add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
     csr_usages = (None if csr is None else decode_key_usage(csr.extensions)) or frozenset()
@@ -134,9 +134,9 @@ def build_ca_contents(
     return contents, path_length
 
 
-def build_csr_contents(request: Request, role: Role, allowed: Allowed) -> Contents:
+def build_csr_template(request: Request, role: Role, allowed: ApprovedRequest) -> CertificateTemplate:
     """Build the subject and the requested extensions of an intermediate's CSR. Raises BadRequest."""
-    contents = leaf_contents(role, allowed, Addresses())
+    contents = build_leaf_template(role, allowed, CertificateURLs())
     path_length = choose_path_length(request)
     if path_length is not None or request.get("add_basic_constraints", False):
         add_basic_constraints(contents.extensions, BasicConstraints(is_ca=True, path_length=path_length))
@@ -163,12 +163,12 @@ def add_subject_key_id(extensions: Extensions, text: str) -> None:
     except ValueError:
         raise BadRequest("cannot parse requested SKID value as hex: skid looks like 5d:88:b6:fd") from None
     if identifier:
-        extensions[ExtensionOID.SUBJECT_KEY_IDENTIFIER] = der.extension(x509.SubjectKeyIdentifier(identifier))
+        extensions[ExtensionOID.SUBJECT_KEY_IDENTIFIER] = der.encode_extension(x509.SubjectKeyIdentifier(identifier))
 
 
 def keep_existing_subject(
-    contents: Contents, key: bytes, issuers: Iterable[Certificate], csr: CSR | None = None
-) -> Contents:
+    contents: CertificateTemplate, key: bytes, issuers: Iterable[ParsedCertificate], csr: CSR | None = None
+) -> CertificateTemplate:
     """Reuse the encoding of the CA's existing subject if that has the same attributes.
 
     Verifiers match issuer names byte for byte. A renewed CA whose attributes changed their order or string type would

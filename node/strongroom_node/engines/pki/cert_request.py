@@ -7,14 +7,14 @@ from typing import Any, Final
 import msgspec
 from cryptography.x509.oid import NameOID
 
-from strongroom_node.engines.pki.batch import alone
+from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import ASKED_CHARACTERS_MAX, NAMES_MAX, Asked
+from strongroom_node.engines.pki.role_policy import NAMES_MAX, REQUEST_CHARACTERS_MAX, CertificateRequest
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.engines.pki.x509.csr import CSR, CSR_BYTES_MAX, read_csr
+from strongroom_node.engines.pki.x509.csr import CSR, CSR_BYTES_MAX, parse_csr
 from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NAME, URI
-from strongroom_node.engines.pki.x509.validity import Wish
+from strongroom_node.engines.pki.x509.validity import ValidityRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
 from strongroom_node.sdk.request import Request
@@ -29,8 +29,8 @@ _UNSUPPORTED_TYPES: Final = {
     0xA5: "ediPartyName",
     0x88: "registeredID",
 }
-_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": ASKED_CHARACTERS_MAX}
-_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * ASKED_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
+_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": REQUEST_CHARACTERS_MAX}
+_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * REQUEST_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
 """Above what `decide` allows, to leave room for JSON syntax, duplicates and empty items."""
 
 
@@ -61,12 +61,14 @@ FIELDS: Final[dict[str, Field]] = {
 
 def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
     """Parse and verify a CSR in PEM, in a thread if it is large. Raises BadRequest."""
-    steps = read_csr(text)
+    steps = parse_csr(text)
     is_large = len(text) > _INLINE_CSR_CHARACTERS_MAX
-    return engine.system.run_blocking(alone, steps) if is_large else engine.together.follow(steps)
+    return engine.system.run_blocking(run_unbatched, steps) if is_large else engine.together.run_steps(steps)
 
 
-def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False) -> Asked:
+def collect_names(
+    request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False
+) -> CertificateRequest:
     """Collect the names and times of a request; `is_verbatim` if the CSR's subject is copied. Raises BadRequest."""
     fields = request.fields  # none of these has a default
     common_name, serial_number = fields.get("common_name") or "", fields.get("serial_number") or ""
@@ -77,8 +79,8 @@ def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_ve
         if role.serial_number_source != "json":
             serial_number = serial_number or csr.subject.get(NameOID.SERIAL_NUMBER)
         user_ids = user_ids or csr.subject.get_all(NameOID.USER_ID)
-    names = alternative_names(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
-    return Asked(
+    names = extract_csr_sans(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
+    return CertificateRequest(
         common_name=common_name,
         serial_number=serial_number,
         names=names.names,
@@ -86,7 +88,9 @@ def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_ve
         addresses=names.addresses,
         uris=names.uris,
         user_ids=tuple(user_ids),
-        times=Wish(int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""),
+        times=ValidityRequest(
+            int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""
+        ),
         key=None if csr is None else csr.kind,
         exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
         source=names.source,
@@ -95,13 +99,13 @@ def collect_names(request: Request, role: Role, csr: CSR | None = None, *, is_ve
     )
 
 
-def _parse_name_fields(fields: Mapping[str, Any]) -> Asked:
+def _parse_name_fields(fields: Mapping[str, Any]) -> CertificateRequest:
     names = filter(None, map(str.strip, (fields.get("alt_names") or "").split(",")))
     addresses, uris = fields.get("ip_sans") or (), fields.get("uri_sans") or ()
-    return Asked(names=tuple(dict.fromkeys(names)), addresses=tuple(addresses), uris=tuple(uris))
+    return CertificateRequest(names=tuple(dict.fromkeys(names)), addresses=tuple(addresses), uris=tuple(uris))
 
 
-def alternative_names(csr: CSR) -> Asked:
+def extract_csr_sans(csr: CSR) -> CertificateRequest:
     """Return the SANs of a CSR by type. Raises BadRequest if there are too many, or one is empty or malformed."""
     if len(csr.alternative_names) > NAMES_MAX:
         raise BadRequest(f"a certificate has at most {NAMES_MAX} names")
@@ -121,7 +125,7 @@ def alternative_names(csr: CSR) -> Asked:
             others.append(text)
         else:
             unsupported.append(_UNSUPPORTED_TYPES.get(tag, "unknown"))
-    return Asked(
+    return CertificateRequest(
         names=tuple(names),
         addresses=tuple(addresses),
         uris=tuple(uris),
@@ -134,15 +138,15 @@ def alternative_names(csr: CSR) -> Asked:
 def _decode_other_name(content: bytes) -> str:
     """Return an otherName in the syntax of `other_sans`, or "" if its value is not a UTF8String. Raises BadRequest."""
     try:
-        oid, wrapper = der.split(content, "otherName", 2)
-        (value,) = der.split(wrapper.content, "otherName", 1)
+        oid, wrapper = der.split_elements(content, "otherName", 2)
+        (value,) = der.split_elements(wrapper.content, "otherName", 1)
         prefix = f"{der.decode_oid(oid).dotted_string};UTF8:"
         return prefix + value.content.decode() if value.tag == der.UTF8_STRING else ""
     except ValueError:
         raise BadRequest("could not parse requested other SAN: the CSR has a malformed otherName") from None
 
 
-def filled_role(engine: PKIEngine, request: Request, role: Role) -> Role:
+def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Role:
     """Return the role with its identity templates expanded for the caller, omitting patterns that have no value.
 
     An expanded value becomes part of a pattern, and callers may control their values. A pattern is therefore omitted if

@@ -3,20 +3,20 @@
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 
 CHAIN_LENGTH_MAX: Final = 16
 """No known verifier accepts a longer chain."""
 
-Verified = dict[tuple[str, str], bool]
+SignatureChecks = dict[tuple[str, str], bool]
 """Results of signature checks, by the ids of the child and of the possible parent."""
 
 
 def find_chains(
-    issuers: Mapping[str, Certificate],
+    issuers: Mapping[str, ParsedCertificate],
     previous: Mapping[str, tuple[str, ...]] | None = None,
-    verified: Verified | None = None,
+    verified: SignatureChecks | None = None,
 ) -> dict[str, tuple[str, ...]]:
     """Return for each issuer the ids from the issuer itself up to its most distant ancestor.
 
@@ -48,7 +48,7 @@ def find_chains(
     return {name: _follow_parents(name, parents) for name in issuers}
 
 
-def _rank_issuer(certificate: Certificate) -> tuple[bool, float]:
+def _rank_issuer(certificate: ParsedCertificate) -> tuple[bool, float]:
     return certificate.subject == certificate.issuer, certificate.not_valid_after_utc.timestamp()
 
 

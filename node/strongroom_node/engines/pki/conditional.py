@@ -10,37 +10,37 @@ from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
 HEADER: Final = "Last-Modified"
 
-SETTLED_SECONDS: Final = 10
+STABLE_AFTER_SECONDS: Final = 10
 """A file that changed more recently gets no Last-Modified header.
 
 It could change again within the same second, which the timestamp would not show. Clock skew between nodes must be below
 this value.
 """
 
-KEPT_MAX: Final = 2_000
+CACHE_ENTRIES_MAX: Final = 2_000
 """Maximum number of cached modification times.
 
 When the cache is full it is cleared, and all files count as modified.
 """
 
 
-class Seen(NamedTuple):
+class FileVersion(NamedTuple):
     """The version of a file, and when this node first saw that version, in Unix seconds."""
 
     version: object
     since: int
 
 
-def answer(
+def build_conditional_response(
     engine: PKIEngine, request: Request, version: object, make: Callable[[], EncodedResponse | Stream]
 ) -> Response:
     """Return the file that `make` builds, or 304 if the client's copy is current. Equal versions mean equal content."""
     now, seen = engine.now(), engine.files.get(request.relative)
     if seen is None or seen.version != version:
-        if len(engine.files) >= KEPT_MAX:
+        if len(engine.files) >= CACHE_ENTRIES_MAX:
             engine.files.clear()
-        seen = engine.files[request.relative] = Seen(version, now)
-    headers = {HEADER: formatdate(seen.since, usegmt=True)} if now - seen.since >= SETTLED_SECONDS else {}
+        seen = engine.files[request.relative] = FileVersion(version, now)
+    headers = {HEADER: formatdate(seen.since, usegmt=True)} if now - seen.since >= STABLE_AFTER_SECONDS else {}
     if headers and _has_current_copy(request, seen.since):
         return Response(raw=EncodedResponse(304, content_type=""), headers=headers)
     body = make()

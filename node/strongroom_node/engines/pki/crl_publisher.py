@@ -11,35 +11,35 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CRL_SIGNING, OpenIssuer, PKIEngine
-from strongroom_node.engines.pki.records import Delta, ListHead
+from strongroom_node.engines.pki.engine import CRL_SIGNING, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
 from strongroom_node.engines.pki.x509.crl_builder import (
     ALGORITHMS,
-    Signing,
-    make_frame,
-    opening,
-    whole_list,
-    whole_opening,
+    IncrementalSigner,
+    build_crl,
+    build_frame,
+    encode_crl_envelope,
+    encode_tbs_prefix,
 )
-from strongroom_node.engines.pki.x509.signer import Signer, SigningWay
+from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
 from strongroom_node.sdk.durations import parse_duration
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.transaction import Transaction
 
-LISTS: Final = "list/"
+CRLS: Final = "list/"
 REVOKED: Final = "revoked/"
 WEEK_SECONDS: Final = 7 * 24 * 3600
 PART_BYTES_MAX: Final = 64 << 10
 """A part stops growing at this size, because each append rewrites the whole part."""
 
-NEW_MAX: Final = 2_000
+PENDING_ENTRIES_MAX: Final = 2_000
 """Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
 WEEKS_MAX: Final = 64
 """Weeks that one rebuild adds entries to. Each may rewrite a part, and a transaction is limited to 8 MiB."""
 DELTA_ENTRIES_MAX: Final = 15_000
 """A larger delta CRL would save nothing, so the complete CRL is rebuilt instead."""
 
-_PARTS_A_TURN: Final = 8
+_PARTS_PER_YIELD: Final = 8
 """Parts that are read before yielding to other requests: 0.5 ms."""
 _CONFLICTS_MAX: Final = 10
 NO_SIGNER: Final = (
@@ -48,24 +48,24 @@ NO_SIGNER: Final = (
 )
 
 
-class Lister(NamedTuple):
+class RevocationSigner(NamedTuple):
     """The signer of a CA's CRLs or OCSP responses, and its signature options."""
 
-    signer: Signer
-    way: SigningWay
+    signer: CASigner
+    way: RSASignatureOptions
 
 
-def head_of(engine: PKIEngine, authority: str) -> ListHead | None:
+def load_crl_head(engine: PKIEngine, authority: str) -> CRLHead | None:
     """Return the head of a CA's complete CRL: everything except its entries."""
-    return engine.view.get_checked(f"{LISTS}{authority}/head", records.decode_head)
+    return engine.view.get_checked(f"{CRLS}{authority}/head", records.decode_head)
 
 
-def delta_of(engine: PKIEngine, authority: str) -> Delta | None:
+def load_delta_crl(engine: PKIEngine, authority: str) -> DeltaCRL | None:
     """Return a CA's stored delta CRL, if any."""
-    return engine.view.get_checked(f"{LISTS}{authority}/delta", records.decode_delta)
+    return engine.view.get_checked(f"{CRLS}{authority}/delta", records.decode_delta)
 
 
-async def find_delta(engine: PKIEngine, authority: str) -> Delta | None:
+async def find_delta(engine: PKIEngine, authority: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
@@ -73,29 +73,29 @@ async def find_delta(engine: PKIEngine, authority: str) -> Delta | None:
     """
     if not authority:
         return None
-    delta, head = delta_of(engine, authority), head_of(engine, authority)
+    delta, head = load_delta_crl(engine, authority), load_crl_head(engine, authority)
     if delta is not None or head is None:
         return delta
     cached = engine.empty_deltas.get(authority)
     if cached is None or cached[0] != head:
-        lister = find_lister(engine, authority)
+        lister = find_revocation_signer(engine, authority)
         if lister is None:
             return None
         cached = engine.empty_deltas[authority] = head, await _sign_empty_delta(engine, lister, head)
     return cached[1]
 
 
-def new_key(authority: str, ends: int, serial: str) -> str:
+def build_pending_key(authority: str, ends: int, serial: str) -> str:
     """Return the storage key of a pending entry, which no complete CRL includes yet."""
-    return f"{LISTS}{authority}/new/{max(0, ends) // WEEK_SECONDS:08x}/{serial}"
+    return f"{CRLS}{authority}/new/{max(0, ends) // WEEK_SECONDS:08x}/{serial}"
 
 
-def put_new(tx: Transaction, authority: str, ends: int, serial: str, encoded: bytes) -> None:
+def put_pending_entry(tx: Transaction, authority: str, ends: int, serial: str, encoded: bytes) -> None:
     """Store a pending entry for the next CRL."""
-    tx.put(new_key(authority, ends, serial), encoded)
+    tx.put(build_pending_key(authority, ends, serial), encoded)
 
 
-def pieces(engine: PKIEngine, authority: str, head: ListHead) -> Iterable[bytes]:
+def iter_crl_chunks(engine: PKIEngine, authority: str, head: CRLHead) -> Iterable[bytes]:
     """Yield the bytes of a CRL, part by part."""
     yield head.opening
     if not head.is_disabled:
@@ -105,52 +105,54 @@ def pieces(engine: PKIEngine, authority: str, head: ListHead) -> Iterable[bytes]
 
 
 def _read_part(engine: PKIEngine, authority: str, key: str) -> bytes:
-    return engine.view.get(f"{LISTS}{authority}/part/{key}") or b""
+    return engine.view.get(f"{CRLS}{authority}/part/{key}") or b""
 
 
-def lister_of(engine: PKIEngine, name: str, usage: str) -> Lister:
+def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> RevocationSigner:
     """Return an issuer's signer for CRLs or OCSP responses. Raise BadRequest if it lacks the usage or its key."""
-    issuer = engine.issuer(name)
+    issuer = engine.get_issuer(name)
     algorithm = issuer.stored.revocation_signature_algorithm
-    return Lister(engine.signer(name, issuer, usage), SigningWay(*ALGORITHMS.get(algorithm, (256, False))))
+    return RevocationSigner(
+        engine.get_signer(name, issuer, usage), RSASignatureOptions(*ALGORITHMS.get(algorithm, (256, False)))
+    )
 
 
-def find_lister(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> Lister | None:
+def find_revocation_signer(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
     """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
-    known = engine.issuers()
+    known = engine.get_issuer_directory()
     for name in sorted(known.names, key=lambda name: name != known.default):
-        issuer = engine.issuer(name)
-        if issuer.authority == authority and issuer.stored.key and usage in issuer.stored.usage:
-            return lister_of(engine, name, usage)
+        issuer = engine.get_issuer(name)
+        if issuer.ca_id == authority and issuer.stored.key and usage in issuer.stored.usage:
+            return get_revocation_signer(engine, name, usage)
     return None
 
 
-def authorities(engine: PKIEngine) -> dict[str, OpenIssuer]:
+def map_cas_to_issuers(engine: PKIEngine) -> dict[str, LoadedIssuer]:
     """Map each CA whose key is in the mount to one of its issuers."""
-    found = (engine.issuer(name) for name in engine.issuers().names)
-    return {issuer.authority: issuer for issuer in found if issuer.stored.key}
+    found = (engine.get_issuer(name) for name in engine.get_issuer_directory().names)
+    return {issuer.ca_id: issuer for issuer in found if issuer.stored.key}
 
 
 # --- building CRLs
 
 
-async def publish_missing(engine: PKIEngine) -> None:
+async def publish_missing_crls(engine: PKIEngine) -> None:
     """Build the first CRL of each CA that has none. Call this after adding an issuer or a key."""
-    for authority in authorities(engine):
-        if head_of(engine, authority) is None and find_lister(engine, authority) is not None:
-            await publish(engine, authority)
+    for authority in map_cas_to_issuers(engine):
+        if load_crl_head(engine, authority) is None and find_revocation_signer(engine, authority) is not None:
+            await publish_crl(engine, authority)
 
 
-async def publish_with(engine: PKIEngine, authority: str, key: str) -> None:
+async def publish_if_pending(engine: PKIEngine, authority: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
     async with engine.publishing:
         if engine.view.index_of(key):
-            await publish(engine, authority)
+            await publish_crl(engine, authority)
 
 
-async def publish(engine: PKIEngine, authority: str) -> None:
+async def publish_crl(engine: PKIEngine, authority: str) -> None:
     """Rebuild a CA's complete CRL and reset its delta CRL. Raise BadRequest if no issuer may sign it."""
-    lister = find_lister(engine, authority)
+    lister = find_revocation_signer(engine, authority)
     if lister is None:
         raise BadRequest(f"{NO_SIGNER}: {authority}")
     conflicts = 0
@@ -160,29 +162,29 @@ async def publish(engine: PKIEngine, authority: str) -> None:
             raise Unavailable("other revocation lists were made at the same time, again and again; try again later")
 
 
-async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Lister) -> bool | None:
+async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
-    folder, config, now = f"{LISTS}{authority}/", engine.list_config(), engine.now()
-    before = head_of(engine, authority)
-    waiting = [] if config.disable else engine.view.walk(folder + "new", limit=NEW_MAX)
+    folder, config, now = f"{CRLS}{authority}/", engine.get_crl_config(), engine.now()
+    before = load_crl_head(engine, authority)
+    waiting = [] if config.disable else engine.view.walk(folder + "new", limit=PENDING_ENTRIES_MAX)
     taken = _select_first_weeks(waiting)
     changed, sizes = _append_entries(engine, authority, before, taken)
     over = _find_expired_weeks(before) - {name.partition("/")[0] for name in taken}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
     number = _compute_next_crl_number(engine, authority, before)
     ends = now + int(parse_duration(config.expiry))
-    frame = await engine.run(lister.signer.private, make_frame, lister.signer, lister.way, number, (now, ends))
+    frame = await engine.run(lister.signer.private, build_frame, lister.signer, lister.way, number, (now, ends))
     length = 0 if config.disable else sum(size for _, size in parts)
-    signing = Signing(lister.signer, lister.way)
-    signing.update(opening(frame, length))
+    signing = IncrementalSigner(lister.signer, lister.way)
+    signing.update(encode_tbs_prefix(frame, length))
     for at, (key, size) in enumerate(() if config.disable else parts):
         signing.update((changed.get(key) or _read_part(engine, authority, key))[:size])
-        if at % _PARTS_A_TURN == _PARTS_A_TURN - 1:
+        if at % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
     signing.update(frame.after)
     signature = await engine.run(lister.signer.private, signing.sign)
-    start, end = whole_opening(frame, length, signature)
-    head = ListHead(
+    start, end = encode_crl_envelope(frame, length, signature)
+    head = CRLHead(
         number=number, made=now, ends=ends, opening=start, closing=end, parts=parts, is_disabled=config.disable
     )
     delta = await _sign_empty_delta(engine, lister, head) if config.enable_delta else None
@@ -201,7 +203,7 @@ async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Lister) ->
         else:
             tx.delete(folder + "delta")
     await tx.commit()
-    return len(taken) == len(waiting) < NEW_MAX
+    return len(taken) == len(waiting) < PENDING_ENTRIES_MAX
 
 
 def _select_first_weeks(names: list[str]) -> list[str]:
@@ -210,13 +212,13 @@ def _select_first_weeks(names: list[str]) -> list[str]:
     return names if len(weeks) <= WEEKS_MAX else [name for name in names if name < weeks[WEEKS_MAX]]
 
 
-def _compute_next_crl_number(engine: PKIEngine, authority: str, head: ListHead | None) -> int:
+def _compute_next_crl_number(engine: PKIEngine, authority: str, head: CRLHead | None) -> int:
     """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
-    delta = delta_of(engine, authority)
+    delta = load_delta_crl(engine, authority)
     return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
 
 
-def _find_expired_weeks(head: ListHead | None) -> set[str]:
+def _find_expired_weeks(head: CRLHead | None) -> set[str]:
     """Return the weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
@@ -229,7 +231,7 @@ def _find_expired_weeks(head: ListHead | None) -> set[str]:
 
 
 def _append_entries(
-    engine: PKIEngine, authority: str, head: ListHead | None, taken: list[str]
+    engine: PKIEngine, authority: str, head: CRLHead | None, taken: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
@@ -246,23 +248,23 @@ def _append_entries(
             key = f"{week}/{last[week]:04x}"
         if key not in grown:
             grown[key] = bytearray(_read_part(engine, authority, key)[: sizes.get(key, 0)])
-        grown[key] += engine.view.get(f"{LISTS}{authority}/new/{name}") or b""
+        grown[key] += engine.view.get(f"{CRLS}{authority}/new/{name}") or b""
         sizes[key] = len(grown[key])
     return {key: bytes(content) for key, content in grown.items()}, sizes
 
 
-async def publish_delta(engine: PKIEngine, authority: str) -> None:
+async def publish_delta_crl(engine: PKIEngine, authority: str) -> None:
     """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
     async with engine.publishing:  # concurrent delta CRLs would get the same number
-        folder, now = f"{LISTS}{authority}/", engine.now()
-        head, lister = head_of(engine, authority), find_lister(engine, authority)
+        folder, now = f"{CRLS}{authority}/", engine.now()
+        head, lister = load_crl_head(engine, authority), find_revocation_signer(engine, authority)
         names = engine.view.walk(folder + "new", limit=DELTA_ENTRIES_MAX)
         if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
-            await publish(engine, authority)
+            await publish_crl(engine, authority)
             return
         number = _compute_next_crl_number(engine, authority, head)
         entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
-        validity = now, now + int(parse_duration(engine.list_config().expiry))
+        validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
         delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
         with engine.view.transaction() as tx:
             if tx.get_checked(folder + "head", records.decode_head) == head:
@@ -270,36 +272,38 @@ async def publish_delta(engine: PKIEngine, authority: str) -> None:
         await tx.commit()
 
 
-async def _sign_empty_delta(engine: PKIEngine, lister: Lister, head: ListHead) -> Delta:
+async def _sign_empty_delta(engine: PKIEngine, lister: RevocationSigner, head: CRLHead) -> DeltaCRL:
     """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
     validity = head.made, head.ends
     return await engine.run(lister.signer.private, _sign_delta, lister, head.number, head.number, validity, ())
 
 
-def _sign_delta(lister: Lister, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]) -> Delta:
-    frame = make_frame(lister.signer, lister.way, number, validity, base)
-    signed = whole_list(lister.signer, lister.way, frame, entries)
-    return Delta(number=number, made=validity[0], ends=validity[1], list=signed)
+def _sign_delta(
+    lister: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
+) -> DeltaCRL:
+    frame = build_frame(lister.signer, lister.way, number, validity, base)
+    signed = build_crl(lister.signer, lister.way, frame, entries)
+    return DeltaCRL(number=number, made=validity[0], ends=validity[1], list=signed)
 
 
-async def keep_current(engine: PKIEngine) -> None:
+async def refresh_crls(engine: PKIEngine) -> None:
     """Rebuild CRLs that expire soon and delta CRLs that are due. Runs about once a minute on the active node.
 
     Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild.
     """
-    config, now = engine.list_config(), engine.now()
+    config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
     expiry = parse_duration(config.expiry)
-    for authority in authorities(engine):
+    for authority in map_cas_to_issuers(engine):
         await asyncio.sleep(0)  # each CA scans all issuers
-        if find_lister(engine, authority) is None:
+        if find_revocation_signer(engine, authority) is None:
             continue
-        head, delta = head_of(engine, authority), delta_of(engine, authority)
+        head, delta = load_crl_head(engine, authority), load_delta_crl(engine, authority)
         is_by_time = config.auto_rebuild or config.disable
-        lacks_some = not is_by_time and bool(engine.view.walk(f"{LISTS}{authority}/new", limit=1))
+        lacks_some = not is_by_time and bool(engine.view.walk(f"{CRLS}{authority}/new", limit=1))
         if head is None or lacks_some or head.ends - now < min(grace, expiry / 2):
-            await publish(engine, authority)
+            await publish_crl(engine, authority)
         elif config.enable_delta and (
             delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval)
         ):
-            await publish_delta(engine, authority)
+            await publish_delta_crl(engine, authority)

@@ -12,24 +12,24 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import ocsp
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.batch import Steps, Together, alone, one_step
+from strongroom_node.engines.pki.batch import BatchScheduler, Steps, run_unbatched, wrap_as_job
 from strongroom_node.engines.pki.records import (
-    Addresses,
-    Cluster,
-    Delta,
-    Directory,
+    CAKey,
+    CertificateURLs,
+    ClusterURLs,
+    CRLConfig,
+    CRLHead,
+    DeltaCRL,
     Issuer,
-    Key,
-    ListConfig,
-    ListHead,
+    NameDirectory,
     Role,
 )
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints, decode_subject_key_id
-from strongroom_node.engines.pki.x509.keypair import Private, load_private
-from strongroom_node.engines.pki.x509.name_constraints import Subtrees, decode_dns_subtrees
-from strongroom_node.engines.pki.x509.signer import Signer, is_slow
-from strongroom_node.engines.pki.x509.validity import Limits
+from strongroom_node.engines.pki.x509.keypair import PrivateKey, load_private
+from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints, decode_dns_constraints
+from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
+from strongroom_node.engines.pki.x509.validity import ValidityLimits
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -44,9 +44,9 @@ KEYS: Final = "key/"
 ISSUERS: Final = "issuer/"
 CERTIFICATES: Final = "cert/"
 """`cert/<serial number>`."""
-URLS: Final = Records("config/urls", Addresses)
-CLUSTER: Final = Records("config/cluster", Cluster)
-LIST_CONFIG: Final = Records("config/crl", ListConfig)
+URLS: Final = Records("config/urls", CertificateURLs)
+CLUSTER: Final = Records("config/cluster", ClusterURLs)
+CRL_CONFIG: Final = Records("config/crl", CRLConfig)
 KEY_DIRECTORY: Final = "config/keys"
 ISSUER_DIRECTORY: Final = "config/issuers"
 
@@ -55,36 +55,36 @@ ISSUERS_MAX: Final = 256
 
 ISSUING: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
-_NO_DIRECTORY: Final = Directory()
-_NO_ADDRESSES: Final = Addresses()
-_NO_CLUSTER: Final = Cluster()
-_NO_LIST_CONFIG: Final = ListConfig()
+_NO_DIRECTORY: Final = NameDirectory()
+_NO_URLS: Final = CertificateURLs()
+_NO_CLUSTER: Final = ClusterURLs()
+_DEFAULT_CRL_CONFIG: Final = CRLConfig()
 
 
-class OpenKey:
+class LoadedKey:
     """A loaded CA key, cached between requests."""
 
     def __init__(self, packed: bytes) -> None:
-        self.stored: Key = records.decode_key(packed)
+        self.stored: CAKey = records.decode_key(packed)
 
     @cached_property
-    def private(self) -> Private:
+    def private(self) -> PrivateKey:
         """Return the private key."""
         return load_private(self.stored.private)
 
 
-class OpenIssuer:
+class LoadedIssuer:
     """An issuer with its parsed certificate, cached between requests."""
 
     def __init__(self, packed: bytes) -> None:
         self.stored: Issuer = records.decode_issuer(packed)
-        self.certificate = Certificate(self.stored.certificate)
+        self.certificate = ParsedCertificate(self.stored.certificate)
         self.ends = int(self.certificate.not_valid_after_utc.timestamp())
         self._hashes: dict[str, tuple[bytes, bytes]] = {}
-        self._signer: Signer | None = None
+        self._signer: CASigner | None = None
 
     @cached_property
-    def text(self) -> str:
+    def pem(self) -> str:
         """Return the certificate in PEM, without a trailing newline."""
         return encode_pem("CERTIFICATE", self.stored.certificate)
 
@@ -101,14 +101,14 @@ class OpenIssuer:
         """Return the issuer's key in the form that the library's OCSP builders accept."""
         return self.certificate.as_responder()
 
-    def signer(self, private: Private) -> Signer:
+    def get_signer(self, private: PrivateKey) -> CASigner:
         """Return a signer for this issuer and key, cached until the key object changes."""
         if self._signer is None or self._signer.private is not private:
-            self._signer = Signer(self.certificate.subject, private, self.key_id)
+            self._signer = CASigner(self.certificate.subject, private, self.key_id)
         return self._signer
 
     @cached_property
-    def authority(self) -> str:
+    def ca_id(self) -> str:
         """Return the ID of the CA that revocations belong to: a hash of subject and key, shared by its certificates."""
         return hashlib.sha256(self.certificate.subject.public_bytes() + self.public).hexdigest()[:16]
 
@@ -117,7 +117,7 @@ class OpenIssuer:
         """Return the public key as a SubjectPublicKeyInfo."""
         return self.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
-    def hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
+    def compute_ocsp_hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
         """Hash the subject and the public key, by which an OCSP request identifies this issuer (RFC 6960, 4.1.1).
 
         Raises ValueError for an algorithm that OCSP does not use.
@@ -131,9 +131,9 @@ class OpenIssuer:
         return digests
 
     @cached_property
-    def subtrees(self) -> Subtrees:
+    def dns_constraints(self) -> DNSConstraints:
         """Return the issuer's DNS name constraints."""
-        return decode_dns_subtrees(self.certificate.extensions)
+        return decode_dns_constraints(self.certificate.extensions)
 
     @cached_property
     def path_length(self) -> int | None:
@@ -149,10 +149,10 @@ class PKIEngine(Engine):
         """Initialize the caches, and the lock that lets concurrent revocations share one CRL rebuild."""
         super().__init__(context)
         self.publishing = asyncio.Lock()
-        self.together = Together()
+        self.together = BatchScheduler()
         self.answers: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
-        self.empty_deltas: dict[str, tuple[ListHead, Delta]] = {}
+        self.empty_deltas: dict[str, tuple[CRLHead, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.files: dict[str, Any] = {}
         """The version of each public file by path, and when this node first saw it; see `conditional.py`."""
@@ -161,91 +161,91 @@ class PKIEngine(Engine):
         """Return the current time in Unix seconds."""
         return int(self.system.now())
 
-    def role(self, name: str) -> Role:
+    def get_role(self, name: str) -> Role:
         """Return the role with this name. Raises BadRequest."""
         role = ROLES.get(self.view, name)
         if role is None:
             raise BadRequest(f"unknown role: {name}")
         return role
 
-    def keys(self) -> Directory:
+    def get_key_directory(self) -> NameDirectory:
         """Return the directory of the mount's keys."""
-        return directory(self.view, KEY_DIRECTORY)
+        return load_directory(self.view, KEY_DIRECTORY)
 
-    def issuers(self) -> Directory:
+    def get_issuer_directory(self) -> NameDirectory:
         """Return the directory of the mount's issuers."""
-        return directory(self.view, ISSUER_DIRECTORY)
+        return load_directory(self.view, ISSUER_DIRECTORY)
 
-    def issuer(self, name: str) -> OpenIssuer:
+    def get_issuer(self, name: str) -> LoadedIssuer:
         """Return the issuer with this ID. Raise BadRequest if it has since been deleted."""
-        return open_issuer(self.view, name)
+        return load_issuer(self.view, name)
 
-    def way(self, issuer: OpenIssuer) -> list[OpenIssuer]:
+    def get_chain(self, issuer: LoadedIssuer) -> list[LoadedIssuer]:
         """Return an issuer's chain, from the issuer itself up to the root if the mount has it."""
-        return [self.issuer(name) for name in issuer.stored.way]
+        return [self.get_issuer(name) for name in issuer.stored.effective_chain]
 
     def find_issuer(self, reference: str) -> str:
         """Resolve an issuer reference to its ID. Raises BadRequest."""
-        return find_issuer(self.issuers(), reference)
+        return find_issuer(self.get_issuer_directory(), reference)
 
-    def signer(self, name: str, issuer: OpenIssuer, usage: str) -> Signer:
+    def get_signer(self, name: str, issuer: LoadedIssuer, usage: str) -> CASigner:
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
             raise BadRequest(f"issuer {name} may not be used for {usage}; see its `usage`")
-        key = self.view.get_checked(KEYS + issuer.stored.key, OpenKey) if issuer.stored.key else None
+        key = self.view.get_checked(KEYS + issuer.stored.key, LoadedKey) if issuer.stored.key else None
         if key is None:
             raise BadRequest(
                 "could not fetch the CA certificate (was one set?): unable to fetch corresponding key for issuer "
                 f"{name}; unable to use this issuer for signing"
             )
-        return issuer.signer(key.private)
+        return issuer.get_signer(key.private)
 
-    def limits(self, issuer: OpenIssuer | None = None) -> Limits:
+    def get_validity_limits(self, issuer: LoadedIssuer | None = None) -> ValidityLimits:
         """Return the validity limits that the mount and an issuer impose."""
         usual, longest = int(self.system.default_lease_ttl()), int(self.system.max_lease_ttl())
         if issuer is None:
-            return Limits(usual, longest)
-        return Limits(usual, longest, issuer.ends, issuer.stored.leaf_not_after_behavior)
+            return ValidityLimits(usual, longest)
+        return ValidityLimits(usual, longest, issuer.ends, issuer.stored.leaf_not_after_behavior)
 
-    def mount_addresses(self) -> Addresses:
+    def get_mount_urls(self) -> CertificateURLs:
         """Return the mount's URLs, with their templates unexpanded."""
-        return URLS.get(self.view) or _NO_ADDRESSES
+        return URLS.get(self.view) or _NO_URLS
 
-    def list_config(self) -> ListConfig:
+    def get_crl_config(self) -> CRLConfig:
         """Return the CRL and OCSP configuration."""
-        return LIST_CONFIG.get(self.view) or _NO_LIST_CONFIG
+        return CRL_CONFIG.get(self.view) or _DEFAULT_CRL_CONFIG
 
-    def cluster(self) -> Cluster:
+    def get_cluster_config(self) -> ClusterURLs:
         """Return the mount's external URLs."""
         return CLUSTER.get(self.view) or _NO_CLUSTER
 
-    def follow(self, key: object, steps: Steps[T]) -> Awaitable[T]:
+    def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
         """Run steps that use a key: in a thread for RSA, otherwise interleaved with those of other requests."""
-        return self.system.run_blocking(alone, steps) if is_slow(key) else self.together.follow(steps)
+        return self.system.run_blocking(run_unbatched, steps) if is_slow_key(key) else self.together.run_steps(steps)
 
     def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run a single function that uses a key, scheduled as in `follow`."""
-        return self.follow(key, one_step(work, *args))
+        """Run a single function that uses a key, scheduled as in `run_steps`."""
+        return self.run_steps(key, wrap_as_job(work, *args))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""
         self.view.transaction()
 
 
-def directory(store: StorageView | Transaction, path: str) -> Directory:
+def load_directory(store: StorageView | Transaction, path: str) -> NameDirectory:
     """Read the directory of issuers or keys from a view or a transaction."""
     return store.get_checked(path, records.decode_directory) or _NO_DIRECTORY
 
 
-def open_issuer(store: StorageView | Transaction, name: str) -> OpenIssuer:
+def load_issuer(store: StorageView | Transaction, name: str) -> LoadedIssuer:
     """Load the issuer with this ID. Raises BadRequest."""
-    found = store.get_checked(ISSUERS + name, OpenIssuer)
+    found = store.get_checked(ISSUERS + name, LoadedIssuer)
     if found is None:
         raise BadRequest(f"unable to find PKI issuer for reference: {name}")
     return found
 
 
-def find_issuer(known: Directory, reference: str) -> str:
+def find_issuer(known: NameDirectory, reference: str) -> str:
     """Resolve an issuer reference to its ID; an empty reference means the default. Raises BadRequest."""
     found = known.find(reference or "default")
     if found is None:

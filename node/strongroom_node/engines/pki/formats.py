@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
-from strongroom_node.engines.pki.x509.serials import serial_text
-from strongroom_node.engines.pki.x509.signer import Issued
+from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.x509.serials import format_serial
+from strongroom_node.engines.pki.x509.signer import IssuedCertificate
 from strongroom_node.sdk.certificates import Block, encode_pem
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -25,34 +25,34 @@ def check_format(form: str) -> str:
     return form
 
 
-def chain_of(engine: PKIEngine, issuer: OpenIssuer) -> list[str]:
+def format_chain(engine: PKIEngine, issuer: LoadedIssuer) -> list[str]:
     """Return the chain from an issuer up to its root, in PEM."""
-    return texts_of(engine.way(issuer))
+    return format_certificates(engine.get_chain(issuer))
 
 
-def texts_of(way: Sequence[OpenIssuer], *, without_roots: bool = False) -> list[str]:
+def format_certificates(way: Sequence[LoadedIssuer], *, without_roots: bool = False) -> list[str]:
     """Return the certificates of the issuers in PEM, optionally without roots."""
-    return [each.text for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
+    return [each.pem for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
 
 
-def certificate_data(made: Issued, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
+def build_certificate_data(made: IssuedCertificate, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
     """Build the response data for a certificate, its issuer and its chain.
 
     With `pem_bundle`, the chain is also appended to `certificate`.
     """
     own = encode_pem("CERTIFICATE", made.der)
     if form == "der":
-        own, issuing, chain = as_der(own), as_der(issuing), [as_der(text) for text in chain]
+        own, issuing, chain = strip_pem_armor(own), strip_pem_armor(issuing), [strip_pem_armor(text) for text in chain]
     return {
         "certificate": "\n".join([own, *chain]) if form == "pem_bundle" else own,
         "issuing_ca": issuing,
         **({"ca_chain": list(chain)} if chain else {}),
-        "serial_number": serial_text(made.serial),
+        "serial_number": format_serial(made.serial),
         "expiration": made.ends,
     }
 
 
-def as_der(text: str) -> str:
+def strip_pem_armor(text: str) -> str:
     """Strip the header, footer and line breaks from PEM, which leaves the base64 of the DER."""
     return "".join(text.splitlines()[1:-1])
 

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.sdk.request import Request
 
 
-def warn_of_inert_settings(request: Request, stored: msgspec.Struct, reasons: Mapping[str, str]) -> list[str]:
+def list_ignored_setting_warnings(request: Request, stored: msgspec.Struct, reasons: Mapping[str, str]) -> list[str]:
     """Return a warning for each setting in `reasons` that the request has set to other than the record's default."""
     return [
         f"{field.name} has no effect: {reasons[field.name]}"

@@ -6,55 +6,61 @@ from typing import Final
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import CERTIFICATES
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import DNS, IP, decode_alternative_names
-from strongroom_node.engines.pki.x509.name_syntax import is_host, read_address
-from strongroom_node.engines.pki.x509.serials import serial_key
-from strongroom_node.engines.pki.x509.signer import Issued
+from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.signer import IssuedCertificate
 from strongroom_storage.transaction import Transaction
 
-ENDS: Final = "end/"
+EXPIRY_INDEX: Final = "end/"
 """Index ordered by expiry: `end/<seconds, 10 hexadecimal digits>/<serial number>`."""
-NAMES: Final = "name/"
+NAME_INDEX: Final = "name/"
 """Index by name, with the labels reversed: `name/com/example/www/<serial number>`."""
 
-Entries = dict[str, bytes]
+StorageEntries = dict[str, bytes]
 """Values by storage key."""
 
 
-def index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
-    """Return a certificate's index keys. `serial` is in the form of `serial_key`."""
-    return [f"{ENDS}{max(0, ends):010x}/{serial}"] + [f"{NAMES}{name_folder(name)}/{serial}" for name in names]
+def build_index_keys(ends: int, serial: str, names: Iterable[str]) -> list[str]:
+    """Return a certificate's index keys. `serial` is in the form of `format_serial_key`."""
+    return [f"{EXPIRY_INDEX}{max(0, ends):010x}/{serial}"] + [
+        f"{NAME_INDEX}{build_name_prefix(name)}/{serial}" for name in names
+    ]
 
 
-def names_of(certificate: Certificate) -> list[str]:
+def extract_indexed_names(certificate: ParsedCertificate) -> list[str]:
     """Return the host names and IP addresses under which a certificate is indexed.
 
     A SAN that is not a valid host name, as a CSR may contain, is not indexed.
     """
     names = decode_alternative_names(certificate.extensions)
     hosts = (name.content.decode() for name in names if name.tag == DNS)
-    return found_by(hosts, (str(ip_address(name.content)) for name in names if name.tag == IP))
+    return normalize_index_names(hosts, (str(ip_address(name.content)) for name in names if name.tag == IP))
 
 
-def found_by(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
+def normalize_index_names(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
     """Normalize host names and IP addresses for the index. Addresses must be in the form of `written_address`."""
     return [*filter(is_host, dict.fromkeys([name.lower().rstrip(".") for name in hosts])), *dict.fromkeys(addresses)]
 
 
-def name_folder(name: str) -> str:
+def build_name_prefix(name: str) -> str:
     """Convert `www.example.com` to the index prefix `com/example/www`. An IP address is unchanged."""
-    return name if read_address(name) is not None else "/".join(reversed(name.split(".")))
+    return name if parse_ip_address(name) is not None else "/".join(reversed(name.split(".")))
 
 
-def entries_of(made: Issued, issuer: str, names: Iterable[str], role: str = "", requester: str = "") -> Entries:
+def build_storage_entries(
+    made: IssuedCertificate, issuer: str, names: Iterable[str], role: str = "", requester: str = ""
+) -> StorageEntries:
     """Build a certificate's record and its index entries, including one for each of `names`."""
-    stored = records.Certificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
-    serial = serial_key(made.serial)
-    return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(index_keys(made.ends, serial, names), b"")
+    stored = records.StoredCertificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
+    serial = format_serial_key(made.serial)
+    return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(
+        build_index_keys(made.ends, serial, names), b""
+    )
 
 
-def put_certificate(tx: Transaction, entries: Entries) -> None:
+def put_certificate(tx: Transaction, entries: StorageEntries) -> None:
     """Store a certificate."""
     for path, value in entries.items():
         tx.put(path, value)
@@ -65,7 +71,7 @@ def delete_certificate(tx: Transaction, ends: int, serial: str) -> None:
     packed = tx.get(CERTIFICATES + serial)
     names: Iterable[str] = ()
     if packed is not None:
-        names = names_of(Certificate(records.decode_certificate(packed).certificate))
+        names = extract_indexed_names(ParsedCertificate(records.decode_certificate(packed).certificate))
         tx.delete(CERTIFICATES + serial)
-    for key in index_keys(ends, serial, names):
+    for key in build_index_keys(ends, serial, names):
         tx.delete(key)

@@ -3,43 +3,48 @@
 import msgspec
 
 from strongroom_node.engines.pki.batch import Steps
-from strongroom_node.engines.pki.engine import ISSUING, OpenIssuer, PKIEngine, open_issuer
-from strongroom_node.engines.pki.inventory import entries_of, found_by, names_of, put_certificate
-from strongroom_node.engines.pki.paths.urls import addresses_of
-from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.role_policy import Allowed, Asked, decide, is_expensive
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.engine import ISSUING, LoadedIssuer, PKIEngine, load_issuer
+from strongroom_node.engines.pki.inventory import (
+    build_storage_entries,
+    extract_indexed_names,
+    normalize_index_names,
+    put_certificate,
+)
+from strongroom_node.engines.pki.paths.urls import resolve_issuer_urls
+from strongroom_node.engines.pki.records import CertificateURLs, Role
+from strongroom_node.engines.pki.role_policy import ApprovedRequest, CertificateRequest, evaluate_request, is_expensive
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import CSR
-from strongroom_node.engines.pki.x509.serials import new_serial
-from strongroom_node.engines.pki.x509.signer import Issued, Signer, SigningWay
-from strongroom_node.engines.pki.x509.template import leaf_contents
-from strongroom_node.engines.pki.x509.validity import Limits, Refusal
+from strongroom_node.engines.pki.x509.serials import generate_serial
+from strongroom_node.engines.pki.x509.signer import CASigner, IssuedCertificate, RSASignatureOptions
+from strongroom_node.engines.pki.x509.template import build_leaf_template
+from strongroom_node.engines.pki.x509.validity import RuleViolation, ValidityLimits
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
 
 
-class Issuing(msgspec.Struct, frozen=True):
+class SigningIssuer(msgspec.Struct, frozen=True):
     """A snapshot of an issuer that may sign certificates, with its signer, chain and URLs. `name` is its ID."""
 
     name: str
-    issuer: OpenIssuer
-    signer: Signer
-    way: list[OpenIssuer]
-    addresses: Addresses
+    issuer: LoadedIssuer
+    signer: CASigner
+    way: list[LoadedIssuer]
+    addresses: CertificateURLs
     now: int
 
 
-def issuing_by(engine: PKIEngine, reference: str) -> Issuing:
+def resolve_signing_issuer(engine: PKIEngine, reference: str) -> SigningIssuer:
     """Resolve an issuer reference for signing. Raise BadRequest if it is unknown or cannot issue certificates."""
     name = engine.find_issuer(reference)
-    issuer = engine.issuer(name)
-    signer, addresses = engine.signer(name, issuer, ISSUING), addresses_of(engine, name, issuer)
-    return Issuing(name, issuer, signer, engine.way(issuer), addresses, engine.now())
+    issuer = engine.get_issuer(name)
+    signer, addresses = engine.get_signer(name, issuer, ISSUING), resolve_issuer_urls(engine, name, issuer)
+    return SigningIssuer(name, issuer, signer, engine.get_chain(issuer), addresses, engine.now())
 
 
-async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> Issuing:
+async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> SigningIssuer:
     """Return the issuer that a request names in its path or body, else `fallback`. Raises RequestError.
 
     Policies restrict issuers through the path `issuer/<ref>/...`. Vault also takes `issuer_ref` from the body of the
@@ -47,28 +52,33 @@ async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "de
     """
     reference = request.get("issuer_ref", "")
     if request.relative.startswith("issuer/"):
-        return issuing_by(engine, reference)
+        return resolve_signing_issuer(engine, reference)
     if reference in {"", "default"}:
-        return issuing_by(engine, fallback)
-    if engine.find_issuer(reference) != engine.issuers().find(fallback):
+        return resolve_signing_issuer(engine, fallback)
+    if engine.find_issuer(reference) != engine.get_issuer_directory().find(fallback):
         path = f"issuer/{reference}/{request.relative.removeprefix('root/')}"
         if not await engine.system.is_allowed_at(request, path):
             raise PermissionDenied(f"permission denied: issuer_ref in the body needs a policy that allows {path}")
-    return issuing_by(engine, reference)
+    return resolve_signing_issuer(engine, reference)
 
 
 async def evaluate_role(
-    engine: PKIEngine, role: Role, asked: Asked, display_name: str, limits: Limits, now: int
-) -> Allowed | tuple[Refusal, ...]:
+    engine: PKIEngine, role: Role, asked: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
+) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Call `decide`, in a thread if there are many names or patterns to compare."""
     if is_expensive(role, asked):
-        return await engine.system.run_blocking(decide, role, asked, display_name, limits, now)
-    return decide(role, asked, display_name, limits, now)
+        return await engine.system.run_blocking(evaluate_request, role, asked, display_name, limits, now)
+    return evaluate_request(role, asked, display_name, limits, now)
 
 
-def certify(
-    by: Issuing, role: Role, allowed: Allowed, key: bytes, names: tuple[str, str], verbatim: CSR | None = None
-) -> Steps[tuple[Issued, Write | None]]:
+def sign_certificate(
+    by: SigningIssuer,
+    role: Role,
+    allowed: ApprovedRequest,
+    key: bytes,
+    names: tuple[str, str],
+    verbatim: CSR | None = None,
+) -> Steps[tuple[IssuedCertificate, Write | None]]:
     """Sign an approved certificate for a DER public key, and return it with a function that stores it.
 
     The function is None if the role sets `no_store`. A caller that also stores a lease must do so in the same
@@ -76,23 +86,27 @@ def certify(
 
     `names` holds the names of the role and the requester. `verbatim` is a CSR whose subject and extensions are copied.
     """
-    contents = leaf_contents(role, allowed, by.addresses, verbatim)
+    contents = build_leaf_template(role, allowed, by.addresses, verbatim)
     yield
-    way = SigningWay(role.signature_bits, role.use_pss)
-    made = yield from by.signer.certificate(contents, new_serial(by.now), key, way)
+    way = RSASignatureOptions(role.signature_bits, role.use_pss)
+    made = yield from by.signer.sign_certificate(contents, generate_serial(by.now), key, way)
     if role.no_store:
         return made, None
-    found = found_by(allowed.hosts, allowed.addresses) if verbatim is None else names_of(Certificate(made.der))
-    entries = entries_of(made, by.name, found, *names)
+    found = (
+        normalize_index_names(allowed.hosts, allowed.addresses)
+        if verbatim is None
+        else extract_indexed_names(ParsedCertificate(made.der))
+    )
+    entries = build_storage_entries(made, by.name, found, *names)
 
     def store(tx: Transaction) -> None:
-        require_issuing(tx, by.name)
+        require_unrevoked_issuer(tx, by.name)
         put_certificate(tx, entries)
 
     return made, store
 
 
-def require_issuing(tx: Transaction, issuer: str) -> None:
+def require_unrevoked_issuer(tx: Transaction, issuer: str) -> None:
     """Raise BadRequest if the issuer was revoked between signing a certificate and storing it."""
-    if ISSUING not in open_issuer(tx, issuer).stored.usage:
+    if ISSUING not in load_issuer(tx, issuer).stored.usage:
         raise BadRequest("the issuer was revoked meanwhile; nothing was issued")

@@ -7,7 +7,7 @@ import msgspec
 from cryptography.x509.oid import PublicKeyAlgorithmOID
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.chains import Verified, find_chains
+from strongroom_node.engines.pki.chains import SignatureChecks, find_chains
 from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
     ISSUER_DIRECTORY,
@@ -15,16 +15,16 @@ from strongroom_node.engines.pki.engine import (
     ISSUERS_MAX,
     KEY_DIRECTORY,
     KEYS,
-    OpenIssuer,
-    OpenKey,
+    LoadedIssuer,
+    LoadedKey,
     PKIEngine,
-    directory,
-    open_issuer,
+    load_directory,
+    load_issuer,
 )
-from strongroom_node.engines.pki.records import USAGES, Directory, Issuer, Key
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.records import USAGES, CAKey, Issuer, NameDirectory
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_key_usage
-from strongroom_node.engines.pki.x509.keypair import PSS_ONLY, Private, private_der, public_der
+from strongroom_node.engines.pki.x509.keypair import PSS_ONLY, PrivateKey, encode_private_der, encode_public_der
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names import is_name
 from strongroom_storage.crypto.entropy import random_uuid
@@ -38,7 +38,7 @@ NO_CRL_SIGN: Final = (
 )
 
 
-def check_name(known: Directory, path: str, name: str, own: str = "") -> str:
+def check_name(known: NameDirectory, path: str, name: str, own: str = "") -> str:
     """Validate the name of a key or an issuer and return it. Raise BadRequest if it is invalid or in use."""
     if not name:
         return name
@@ -52,14 +52,14 @@ def check_name(known: Directory, path: str, name: str, own: str = "") -> str:
     return name
 
 
-def put_name(tx: Transaction, path: str, entry_id: str, name: str) -> Directory:
+def put_name(tx: Transaction, path: str, entry_id: str, name: str) -> NameDirectory:
     """Rename a key or an issuer, and return the new directory."""
     return _put_names(tx, path, {entry_id: name})
 
 
-def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> Directory:
+def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> NameDirectory:
     """Add entries to a directory, or rename them. The first becomes the default if there is none."""
-    known = directory(tx, path)
+    known = load_directory(tx, path)
     if len(known.names.keys() | names.keys()) > ISSUERS_MAX:
         raise BadRequest(f"a mount has at most {ISSUERS_MAX} {_WHAT[path]}s")
     for entry_id, name in names.items():
@@ -69,9 +69,9 @@ def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> Director
     return known
 
 
-def drop_name(tx: Transaction, path: str, found: str) -> bool:
+def remove_from_directory(tx: Transaction, path: str, found: str) -> bool:
     """Remove a key or an issuer from its directory. If it was the default, clear the default and return True."""
-    known = directory(tx, path)
+    known = load_directory(tx, path)
     was_default = known.default == found
     names = {other: name for other, name in known.names.items() if other != found}
     default = "" if was_default else known.default
@@ -79,27 +79,27 @@ def drop_name(tx: Transaction, path: str, found: str) -> bool:
     return was_default
 
 
-def add_key(tx: Transaction, private: Private, name: str = "") -> tuple[str, bool]:
+def add_key(tx: Transaction, private: PrivateKey, name: str = "") -> tuple[str, bool]:
     """Store one key, and return its id and whether it is new."""
     (result,) = add_keys(tx, [private], name).items()
     return result
 
 
-def add_keys(tx: Transaction, privates: Sequence[Private], name: str = "") -> dict[str, bool]:
+def add_keys(tx: Transaction, privates: Sequence[PrivateKey], name: str = "") -> dict[str, bool]:
     """Store keys and link them to the issuers that lack them. Return for each key's id whether it is new."""
     key_ids, is_new = _index_keys(tx), dict[str, bool]()
     for private in privates:
-        public = public_der(private.public_key())
+        public = encode_public_der(private.public_key())
         if public not in key_ids:
             key_ids[public] = key_id = random_uuid()
-            tx.put(KEYS + key_id, records.encode(Key(private=private_der(private), public=public)))
+            tx.put(KEYS + key_id, records.encode(CAKey(private=encode_private_der(private), public=public)))
             is_new[key_id] = True
         is_new.setdefault(key_ids[public], False)
     if not any(is_new.values()):
         return is_new
     _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new if is_new[key_id]})
     linked = []
-    for issuer_id, issuer in _open_issuers(tx).items():
+    for issuer_id, issuer in _load_issuers(tx).items():
         if not issuer.stored.key and issuer.public in key_ids:
             _check_can_sign(issuer.certificate)
             put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, key=key_ids[issuer.public]))
@@ -110,15 +110,15 @@ def add_keys(tx: Transaction, privates: Sequence[Private], name: str = "") -> di
 
 def _index_keys(tx: Transaction) -> dict[bytes, str]:
     """Map each public key to its id."""
-    keys = ((key_id, tx.get_checked(KEYS + key_id, OpenKey)) for key_id in directory(tx, KEY_DIRECTORY).names)
+    keys = ((key_id, tx.get_checked(KEYS + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names)
     return {key.stored.public: key_id for key_id, key in keys if key is not None}
 
 
-def _open_issuers(store: StorageView | Transaction) -> dict[str, OpenIssuer]:
-    return {issuer_id: open_issuer(store, issuer_id) for issuer_id in directory(store, ISSUER_DIRECTORY).names}
+def _load_issuers(store: StorageView | Transaction) -> dict[str, LoadedIssuer]:
+    return {issuer_id: load_issuer(store, issuer_id) for issuer_id in load_directory(store, ISSUER_DIRECTORY).names}
 
 
-def _check_can_sign(certificate: Certificate) -> None:
+def _check_can_sign(certificate: ParsedCertificate) -> None:
     """Reject a CA whose signatures clients would not verify. Without its key it may still be part of a chain."""
     if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
         raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY}")
@@ -129,17 +129,19 @@ def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -
 
     A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
     """
-    known = directory(tx, ISSUER_DIRECTORY)
+    known = load_directory(tx, ISSUER_DIRECTORY)
     if signing and are_new and known.follows_latest:
         default = signing[-1]
-    elif signing and not (known.default and open_issuer(tx, known.default).stored.key):
+    elif signing and not (known.default and load_issuer(tx, known.default).stored.key):
         default = signing[0]
     else:
         return
     tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(known, default=default)))
 
 
-def add_issuer(tx: Transaction, certificate: Certificate, name: str = "", algorithm: str = "") -> tuple[str, bool]:
+def add_issuer(
+    tx: Transaction, certificate: ParsedCertificate, name: str = "", algorithm: str = ""
+) -> tuple[str, bool]:
     """Store one issuer, and return its id and whether it is new."""
     (result,) = add_issuers(tx, {random_uuid(): certificate}, {}, name, algorithm).items()
     return result
@@ -147,8 +149,8 @@ def add_issuer(tx: Transaction, certificate: Certificate, name: str = "", algori
 
 def add_issuers(
     tx: Transaction,
-    certificates: Mapping[str, Certificate],
-    verified: Verified,
+    certificates: Mapping[str, ParsedCertificate],
+    verified: SignatureChecks,
     name: str = "",
     algorithm: str = "",
 ) -> dict[str, bool]:
@@ -156,21 +158,21 @@ def add_issuers(
 
     `certificates` are keyed by the id that each gets if it is new. `verified` comes from `verify_signatures`.
     """
-    is_new, key_ids, signing = _match_existing(_open_issuers(tx), certificates), _index_keys(tx), []
+    is_new, key_ids, signing = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
     added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
     if not added:
         return is_new
     _put_names(tx, ISSUER_DIRECTORY, dict.fromkeys(added, name))
     for issuer_id in added:
         certificate = certificates[issuer_id]
-        key = key_ids.get(public_der(certificate.public_key()), "")
+        key = key_ids.get(encode_public_der(certificate.public_key()), "")
         if key:
             _check_can_sign(certificate)
             signing.append(issuer_id)
         issuer = Issuer(
             certificate=certificate.der,
             key=key,
-            usage=default_usage(certificate),
+            usage=list_permitted_usages(certificate),
             revocation_signature_algorithm=algorithm,
         )
         put_issuer(tx, issuer_id, issuer)
@@ -179,51 +181,53 @@ def add_issuers(
     return is_new
 
 
-def _match_existing(issuers: Mapping[str, OpenIssuer], certificates: Mapping[str, Certificate]) -> dict[str, bool]:
+def _match_existing(
+    issuers: Mapping[str, LoadedIssuer], certificates: Mapping[str, ParsedCertificate]
+) -> dict[str, bool]:
     """Return the id under which each distinct certificate is or will be stored, and whether it is new."""
     ids = {issuer.stored.certificate: issuer_id for issuer_id, issuer in issuers.items()}
     matched = [ids.setdefault(certificate.der, new_id) for new_id, certificate in certificates.items()]
     return {issuer_id: issuer_id not in issuers for issuer_id in matched}
 
 
-def default_usage(certificate: Certificate) -> tuple[str, ...]:
+def list_permitted_usages(certificate: ParsedCertificate) -> tuple[str, ...]:
     """Return all usages that a CA certificate permits."""
     return USAGES if has_crl_sign(certificate) else tuple(usage for usage in USAGES if usage != CRL_SIGNING)
 
 
-def has_crl_sign(certificate: Certificate) -> bool:
+def has_crl_sign(certificate: ParsedCertificate) -> bool:
     """Return whether clients accept CRLs from a CA: its key usage has cRLSign, or is absent (RFC 5280, 6.3.3)."""
     usages = decode_key_usage(certificate.extensions)
     return usages is None or "CRLSign" in usages
 
 
-def crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
+def list_crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[str]:
     """Return a warning for each issuer that has one of these keys and cannot sign valid CRLs."""
     return [
         NO_CRL_SIGN.format(issuer_id)
-        for issuer_id, issuer in _open_issuers(engine.view).items()
+        for issuer_id, issuer in _load_issuers(engine.view).items()
         if issuer.stored.key and issuer.stored.key in key_ids and not has_crl_sign(issuer.certificate)
     ]
 
 
 async def verify_signatures(
-    engine: PKIEngine, added: Mapping[str, Certificate], removed: Collection[str] = ()
-) -> Verified:
+    engine: PKIEngine, added: Mapping[str, ParsedCertificate], removed: Collection[str] = ()
+) -> SignatureChecks:
     """Verify in a thread the signatures that `update_chains` will need after issuers are added or removed.
 
     If another request changes the issuers in the meantime, `update_chains` verifies the few missing ones itself.
     """
-    issuers = {key: issuer for key, issuer in _open_issuers(engine.view).items() if key not in removed}
+    issuers = {key: issuer for key, issuer in _load_issuers(engine.view).items() if key not in removed}
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
     certificates |= {key: added[key] for key, is_new in _match_existing(issuers, added).items() if is_new}
-    verified: Verified = {}
+    verified: SignatureChecks = {}
     await engine.system.run_long(find_chains, certificates, _collect_stored_chains(issuers), verified)
     return verified
 
 
-def update_chains(tx: Transaction, verified: Verified) -> None:
+def update_chains(tx: Transaction, verified: SignatureChecks) -> None:
     """Update the chains of all issuers after some were added or removed."""
-    issuers = _open_issuers(tx)
+    issuers = _load_issuers(tx)
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
     for issuer_id, chain in find_chains(certificates, _collect_stored_chains(issuers), verified).items():
         stored = issuers[issuer_id].stored
@@ -231,7 +235,7 @@ def update_chains(tx: Transaction, verified: Verified) -> None:
             put_issuer(tx, issuer_id, msgspec.structs.replace(stored, chain=chain))
 
 
-def _collect_stored_chains(issuers: Mapping[str, OpenIssuer]) -> dict[str, tuple[str, ...]]:
+def _collect_stored_chains(issuers: Mapping[str, LoadedIssuer]) -> dict[str, tuple[str, ...]]:
     """Return the chains by id. An issuer that is being added has none yet."""
     return {issuer_id: issuer.stored.chain for issuer_id, issuer in issuers.items() if issuer.stored.chain}
 

@@ -62,7 +62,7 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
     return block
 
 
-def pem_text(request: Request, field: str, what: str) -> str:
+def require_pem_field(request: Request, field: str, what: str) -> str:
     """Return a field that must hold PEM. Raises BadRequest if it obviously does not."""
     text = str(request.get(field, ""))
     if len(text) < _PEM_CHARACTERS_MIN:

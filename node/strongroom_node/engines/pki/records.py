@@ -68,7 +68,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     """`key_bits` as written, for a key type that has no size. Older nodes would enforce it if it were in `key_bits`."""
 
 
-class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class CertificateURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The URLs at which a relying party finds a certificate's issuer, CRLs and OCSP responder."""
 
     issuing_certificates: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return not self.is_empty or bool(self.delta_crl_distribution_points)
 
 
-class Cluster(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ClusterURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The mount's external URLs, used by URL templates and by ACME clients."""
 
     path: str = ""
@@ -97,7 +97,7 @@ class Cluster(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The paths that were written with a trailing slash, which reads return unchanged."""
 
 
-class Directory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A mount's issuers or keys: their names by ID ("" if unnamed), and the default."""
 
     names: dict[str, str] = {}
@@ -112,12 +112,12 @@ class Directory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             return reference
         return next((found for found, name in self.names.items() if name and name == reference), None)
 
-    def page(self, after: str, limit: int) -> list[str]:
+    def list_ids(self, after: str, limit: int) -> list[str]:
         """Return the sorted IDs that are greater than `after`, at most `limit` of them (-1: all)."""
         return sorted(name for name in self.names if name > after)[: None if limit < 0 else limit]
 
 
-class Key(msgspec.Struct, frozen=True, kw_only=True):
+class CAKey(msgspec.Struct, frozen=True, kw_only=True):
     """A private key (PKCS#8 DER) and its public key (SubjectPublicKeyInfo)."""
 
     private: bytes
@@ -141,16 +141,16 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     usage: tuple[str, ...] = USAGES
     leaf_not_after_behavior: str = "err"
     revocation_signature_algorithm: str = ""
-    addresses: Addresses | None = None
+    addresses: CertificateURLs | None = None
     revoked: int = 0
 
     @property
-    def way(self) -> tuple[str, ...]:
+    def effective_chain(self) -> tuple[str, ...]:
         """Return the issuer IDs of the chain shown in responses: the manual chain, or else the computed one."""
         return self.manual_chain or self.chain
 
 
-class Certificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class StoredCertificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An issued certificate in DER, with its issuer, role and requester."""
 
     certificate: bytes
@@ -159,7 +159,7 @@ class Certificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     requester: str = ""
 
 
-class Revoked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`ends`).
 
     Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1).
@@ -172,7 +172,7 @@ class Revoked(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: int = 0
 
 
-class ListHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The head of a complete CRL, whose DER is `opening`, the bytes of its parts, and `closing`.
 
     `parts` holds each part's key, relative to the CA's prefix, and how many of its bytes belong to this CRL. While CRLs
@@ -188,7 +188,7 @@ class ListHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_disabled: bool = False
 
 
-class Delta(msgspec.Struct, frozen=True, kw_only=True):
+class DeltaCRL(msgspec.Struct, frozen=True, kw_only=True):
     """A signed delta CRL, with the revocations since the complete CRL."""
 
     number: int
@@ -197,7 +197,7 @@ class Delta(msgspec.Struct, frozen=True, kw_only=True):
     list: bytes
 
 
-class ListConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class CRLConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The CRL and OCSP configuration. Durations are strings, stored as written."""
 
     expiry: str = "72h"
@@ -216,15 +216,15 @@ class ListConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
-decode_directory: Final = msgspec.msgpack.Decoder(Directory).decode
-decode_key: Final = msgspec.msgpack.Decoder(Key).decode
+decode_directory: Final = msgspec.msgpack.Decoder(NameDirectory).decode
+decode_key: Final = msgspec.msgpack.Decoder(CAKey).decode
 decode_issuer: Final = msgspec.msgpack.Decoder(Issuer).decode
-decode_certificate: Final = msgspec.msgpack.Decoder(Certificate).decode
-decode_revoked: Final = msgspec.msgpack.Decoder(Revoked).decode
-decode_head: Final = msgspec.msgpack.Decoder(ListHead).decode
-decode_delta: Final = msgspec.msgpack.Decoder(Delta).decode
+decode_certificate: Final = msgspec.msgpack.Decoder(StoredCertificate).decode
+decode_revoked: Final = msgspec.msgpack.Decoder(RevocationRecord).decode
+decode_head: Final = msgspec.msgpack.Decoder(CRLHead).decode
+decode_delta: Final = msgspec.msgpack.Decoder(DeltaCRL).decode
 
 
-def shown(record: msgspec.Struct) -> dict[str, Any]:
+def describe_record(record: msgspec.Struct) -> dict[str, Any]:
     """Convert a record to response data."""
     return msgspec.structs.asdict(record)

@@ -1,6 +1,6 @@
 """Role evaluation: the only module that decides whether a name is allowed. Pure.
 
-Every issuance path calls `decide`, which collects all violations in the order in which Vault checks them.
+Every issuance path calls `evaluate_request`, which collects all violations in the order in which Vault checks them.
 """
 
 from collections.abc import Callable, Iterator
@@ -13,18 +13,26 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.x509.name_syntax import (
     HOST_CHARACTERS_MAX,
     NameInvalid,
-    Written,
+    ParsedName,
+    canonicalize_ip_address,
     is_host,
     is_mailbox,
-    is_unusual_host,
+    is_nonstandard_host,
     is_uri,
-    is_wild_label,
-    read_address,
-    read_name,
+    is_wildcard_label,
+    parse_ip_address,
+    parse_name,
     to_ascii,
-    written_address,
 )
-from strongroom_node.engines.pki.x509.validity import Lifetime, Limits, Refusal, Refused, Wish, lifetime, shown_moment
+from strongroom_node.engines.pki.x509.validity import (
+    IssuanceRejected,
+    RuleViolation,
+    ValidityLimits,
+    ValidityPeriod,
+    ValidityRequest,
+    compute_validity,
+    format_timestamp,
+)
 from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.globs import GlobIndex, matches_any
 
@@ -35,7 +43,7 @@ URI_BYTES_MAX: Final = 2048
 COMMON_NAME_CHARACTERS_MAX: Final = 64
 """RFC 5280, appendix A.1, ub-common-name."""
 
-ASKED_CHARACTERS_MAX: Final = 64 << 10
+REQUEST_CHARACTERS_MAX: Final = 64 << 10
 """Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
 
 RSA_BITS_MIN: Final = 2048
@@ -50,28 +58,28 @@ _LOCAL: Final = ("localhost", "localdomain")
 _BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
 
 
-_TOO_MANY: Final = Refusal(
-    f"a certificate has at most {NAMES_MAX} names", f"together they have at most {ASKED_CHARACTERS_MAX} characters"
+_TOO_MANY: Final = RuleViolation(
+    f"a certificate has at most {NAMES_MAX} names", f"together they have at most {REQUEST_CHARACTERS_MAX} characters"
 )
-_NO_COMMON_NAME: Final = Refusal(
+_NO_COMMON_NAME: Final = RuleViolation(
     'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
     'unless "require_cn" is set to false',
     "require_cn: there is no common name",
 )
 _TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
 _NO_MAILBOX: Final = "an email address is a mailbox in ASCII, such as ann@example.com (RFC 5280, section 4.2.1.6)"
-_NO_WISH: Final = Wish()
-_NO_TIME: Final = Lifetime(0, 1)
+_DEFAULT_VALIDITY: Final = ValidityRequest()
+_NO_TIME: Final = ValidityPeriod(0, 1)
 
 
-class KeyKind(msgspec.Struct, frozen=True):
+class KeySpec(msgspec.Struct, frozen=True):
     """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
 
     type: str
     bits: int
 
 
-class Asked(msgspec.Struct, frozen=True, kw_only=True):
+class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The names and validity requested by an API call and its CSR. `source` is the origin of the SANs."""
 
     common_name: str = ""
@@ -83,8 +91,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...] = ()
     uris: tuple[str, ...] = ()
     user_ids: tuple[str, ...] = ()
-    times: Wish = _NO_WISH
-    key: KeyKind | None = None
+    times: ValidityRequest = _DEFAULT_VALIDITY
+    key: KeySpec | None = None
     exclude_common_name: bool = False
     source: str = "the API"
     keeps_subject: bool = False
@@ -93,7 +101,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
 
 
-class Allowed(msgspec.Struct, frozen=True, kw_only=True):
+class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The approved names and validity period of a certificate. `others` holds otherName SANs as (OID, value)."""
 
     common_name: str
@@ -104,11 +112,13 @@ class Allowed(msgspec.Struct, frozen=True, kw_only=True):
     uris: tuple[str, ...]
     user_ids: tuple[str, ...]
     others: tuple[tuple[str, str], ...] = ()
-    lifetime: Lifetime = _NO_TIME
+    lifetime: ValidityPeriod = _NO_TIME
     warnings: tuple[str, ...] = ()
 
 
-def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int) -> Allowed | tuple[Refusal, ...]:
+def evaluate_request(
+    role: Role, asked: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
+) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Evaluate a request against a role, and return what to issue or every reason for rejecting the request.
 
     The role's templates must already be expanded. `display_name` is the display name of the caller's token.
@@ -119,7 +129,7 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
 
     def rule_against(name: str) -> str:
         if name not in judged:  # the common name is often a host too
-            judged[name] = name_refusal(role, name, display_name)
+            judged[name] = find_violated_rule(role, name, display_name)
         return judged[name]
 
     wanted, warnings, malformed = _classify_names(role, asked, rule_against)
@@ -142,19 +152,19 @@ def decide(role: Role, asked: Asked, display_name: str, limits: Limits, now: int
         refusals += _check_uri_sans(role, asked)
     times = _NO_TIME
     try:
-        times = lifetime(role, asked.times, limits, now)
-    except Refused as refused:
+        times = compute_validity(role, asked.times, limits, now)
+    except IssuanceRejected as refused:
         refusals.append(refused.refusal)
     refusals += _check_user_ids(role, asked.user_ids)
     refusals += _check_fixed_limits(asked, wanted, times)
     if refusals:
         return tuple(refusals)
-    others = tuple(map(read_other, asked.others))
+    others = tuple(map(parse_other_san, asked.others))
     return msgspec.structs.replace(wanted, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
 
 
-def is_expensive(role: Role, asked: Asked) -> bool:
-    """Return whether `decide` may take more than a few milliseconds, and so belongs in a thread."""
+def is_expensive(role: Role, asked: CertificateRequest) -> bool:
+    """Return whether `evaluate_request` may take more than a few milliseconds, and so belongs in a thread."""
     names = (asked.common_name, *asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
     text = "".join(names)
     patterns = (
@@ -170,20 +180,20 @@ def is_expensive(role: Role, asked: Asked) -> bool:
     return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
 
 
-def _exceeds_name_limits(asked: Asked) -> bool:
+def _exceeds_name_limits(asked: CertificateRequest) -> bool:
     """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
     names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
     characters = len(asked.common_name) + len(asked.serial_number) + sum(map(len, names))
-    return len(names) > NAMES_MAX or characters > ASKED_CHARACTERS_MAX
+    return len(names) > NAMES_MAX or characters > REQUEST_CHARACTERS_MAX
 
 
 def _classify_names(
-    role: Role, asked: Asked, rule_against: Callable[[str], str]
-) -> tuple[Allowed, list[str], list[Refusal]]:
+    role: Role, asked: CertificateRequest, rule_against: Callable[[str], str]
+) -> tuple[ApprovedRequest, list[str], list[RuleViolation]]:
     """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
     warnings: list[str] = []
-    refusals: list[Refusal] = []
-    hosts, emails, addresses = [], [], [written_address(text) or text for text in asked.addresses]
+    refusals: list[RuleViolation] = []
+    hosts, emails, addresses = [], [], [canonicalize_ip_address(text) or text for text in asked.addresses]
     common = [(asked.common_name, True)] if asked.common_name and not asked.exclude_common_name else []
     others = [(name, False) for name in asked.names]
     for name, is_common in [*others, *common] if asked.source == "CSR" else [*common, *others]:
@@ -191,14 +201,14 @@ def _classify_names(
             is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
             if not is_free_text:
                 emails.append(name)
-        elif is_common and (address := written_address(name)):
+        elif is_common and (address := canonicalize_ip_address(name)):
             addresses.append(address)
         elif not is_common and asked.source == "CSR":
             hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
                 hosts.append(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
-            except Refused as refused:
+            except IssuanceRejected as refused:
                 refusals.append(refused.refusal)
     common_name = asked.common_name
     if not asked.keeps_subject:
@@ -208,7 +218,7 @@ def _classify_names(
         if asked.unsupported:
             types = ", ".join(asked.unsupported)
             warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
-    classified = Allowed(
+    classified = ApprovedRequest(
         common_name=common_name,
         serial_number=asked.serial_number,
         hosts=tuple(dict.fromkeys(filter(None, hosts))),
@@ -224,34 +234,36 @@ def _convert_to_ascii(name: str) -> str:
     try:
         return to_ascii(name)
     except NameInvalid as error:
-        raise Refused(str(error), "a host name has labels of 1 to 63 characters, and no dot at its end") from None
+        raise IssuanceRejected(
+            str(error), "a host name has labels of 1 to 63 characters, and no dot at its end"
+        ) from None
 
 
 def _convert_host(role: Role, name: str) -> str:
-    """Return the DNS SAN for an item of `alt_names`. Raises Refused."""
+    """Return the DNS SAN for an item of `alt_names`. Raises IssuanceRejected."""
     host = _convert_to_ascii(name)
-    if is_host(host) or is_unusual_host(host, allow_underscore=not role.enforce_hostnames):
+    if is_host(host) or is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames):
         return host
-    raise Refused(
+    raise IssuanceRejected(
         f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
         "alt_names: a label has letters, digits and inner hyphens; underscores need enforce_hostnames=false",
     )
 
 
 def _convert_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> str:
-    """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises Refused."""
+    """Return the DNS SAN for a common name, or "" if it names a person or a thing. Raises IssuanceRejected."""
     if " " in name:
         return ""
     try:
         host = _convert_to_ascii(name)
-    except Refused:
+    except IssuanceRejected:
         if name.isascii():
             raise
         return ""
     if is_host(host):
         return host
     # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
-    is_san = is_unusual_host(host, allow_underscore=not role.enforce_hostnames) and not rule_against(host)
+    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not rule_against(host)
     return host if is_san else ""
 
 
@@ -262,20 +274,24 @@ def _check_mailbox(name: str) -> str:
 # --- individual rules
 
 
-def _check_key(role: Role, key: KeyKind) -> Iterator[Refusal]:
+def _check_key(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
     """Check the key of a CSR. A generated key always matches the role."""
     if role.key_type not in {"any", key.type}:
-        yield Refusal(f"role requires keys of type {role.key_type}", f"key_type: the CSR's key is of type {key.type}")
+        yield RuleViolation(
+            f"role requires keys of type {role.key_type}", f"key_type: the CSR's key is of type {key.type}"
+        )
     elif key.type == "rsa" and key.bits < RSA_BITS_MIN:
-        yield Refusal("RSA keys < 2048 bits are unsafe and not supported", f"key_bits: the CSR's key has {key.bits}")
+        yield RuleViolation(
+            "RSA keys < 2048 bits are unsafe and not supported", f"key_bits: the CSR's key has {key.bits}"
+        )
     elif role.key_type != "any" and key.bits < role.key_bits:
-        yield Refusal(
+        yield RuleViolation(
             f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {key.bits} bits",
             "key_bits: a weaker key than the role's is refused",
         )
 
 
-def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
     if role.cn_validations == ("disabled",):
         return
     kind = "email" if "@" in name else "hostname"
@@ -283,19 +299,19 @@ def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]
     if not rule and role.cn_validations and kind not in role.cn_validations:
         rule = f"cn_validations: {kind} is not among them"
     if rule:
-        yield Refusal(f"common name {name} not allowed by this role", rule)
+        yield RuleViolation(f"common name {name} not allowed by this role", rule)
 
 
-def _check_names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[Refusal]:
+def _check_names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
     for name in names:
         if rule := rule_against(name):
-            yield Refusal(f"{kind} {name} not allowed by this role", rule)
+            yield RuleViolation(f"{kind} {name} not allowed by this role", rule)
 
 
-def name_refusal(role: Role, text: str, display_name: str) -> str:
+def find_violated_rule(role: Role, text: str, display_name: str) -> str:
     """Return the rule that rejects a host name or an email address, or "" if the role allows it."""
     try:
-        name = read_name(text)
+        name = parse_name(text)
     except NameInvalid as error:
         return f"{error}: {text}"
     if name.wildcard and not role.allow_wildcard_certificates:
@@ -316,8 +332,8 @@ def name_refusal(role: Role, text: str, display_name: str) -> str:
     return "" if is_allowed else _check_allowed_domains(role, name)
 
 
-def _is_valid_hostname(name: Written) -> bool:
-    if name.wildcard and not is_wild_label(name.wildcard):
+def _is_valid_hostname(name: ParsedName) -> bool:
+    if name.wildcard and not is_wildcard_label(name.wildcard):
         return False
     try:
         return (not name.host and bool(name.wildcard)) or is_host(to_ascii(name.host))
@@ -329,7 +345,7 @@ def _is_localhost(host: str, with_subdomains: bool) -> bool:
     return host in _LOCAL or (with_subdomains and host.endswith(_BELOW_LOCAL))
 
 
-def _matches_display_name(role: Role, name: Written, display_name: str) -> bool:
+def _matches_display_name(role: Role, name: ParsedName, display_name: str) -> bool:
     if name.text.lower() == display_name:
         return True
     if not role.allow_subdomains:
@@ -346,7 +362,7 @@ def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], Gl
     return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)
 
 
-def _list_parents(name: Written) -> Iterator[str]:
+def _list_parents(name: ParsedName) -> Iterator[str]:
     """Yield the domains that a name is a subdomain of, up to the length of a valid host name."""
     if name.wildcard:
         yield name.host
@@ -355,7 +371,7 @@ def _list_parents(name: Written) -> Iterator[str]:
         yield parent
 
 
-def _check_allowed_domains(role: Role, name: Written) -> str:
+def _check_allowed_domains(role: Role, name: ParsedName) -> str:
     """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
     domains, globs = _index_domains(role.allowed_domains)
     text = name.text.lower()
@@ -375,33 +391,35 @@ def _check_allowed_domains(role: Role, name: Written) -> str:
     return reason or f"allowed_domains: {name.text} belongs to none of them"
 
 
-def _check_serial_number(role: Role, number: str) -> Iterator[Refusal]:
+def _check_serial_number(role: Role, number: str) -> Iterator[RuleViolation]:
     if not matches_any(number, role.allowed_serial_numbers):
-        yield Refusal(f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern fits")
+        yield RuleViolation(
+            f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern fits"
+        )
 
 
-def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[Refusal]:
+def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolation]:
     try:
-        others = [read_other(text) for text in texts]
+        others = [parse_other_san(text) for text in texts]
     except NameInvalid as error:
-        yield Refusal(f"could not parse requested other SAN: {error}", "other_sans: <oid>;UTF8:<value>")
+        yield RuleViolation(f"could not parse requested other SAN: {error}", "other_sans: <oid>;UTF8:<value>")
         return
     if role.allowed_other_sans == ("*",):
         return
-    allowed = [read_other(text) for text in role.allowed_other_sans]
+    allowed = [parse_other_san(text) for text in role.allowed_other_sans]
     for number, value in others:
         patterns = [pattern for known, pattern in allowed if known == number]
         if not patterns:
-            yield Refusal(
+            yield RuleViolation(
                 f"other SAN OID {number} not allowed by this role", f"allowed_other_sans: {number} is not among them"
             )
         elif not matches_any(value, patterns):
-            yield Refusal(
+            yield RuleViolation(
                 f"other SAN {value} not allowed for OID {number} by this role", "allowed_other_sans: no pattern fits"
             )
 
 
-def read_other(text: str) -> tuple[str, str]:
+def parse_other_san(text: str) -> tuple[str, str]:
     """Parse `<oid>;UTF8:<value>` into the OID and the value. Raises NameInvalid."""
     number, semicolon, rest = text.partition(";")
     kind, colon, value = rest.partition(":")
@@ -412,26 +430,28 @@ def read_other(text: str) -> tuple[str, str]:
     return number, value
 
 
-def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[Refusal]:
-    strange = [text for text in addresses if read_address(text) is None]
+def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
+    strange = [text for text in addresses if parse_ip_address(text) is None]
     for text in strange:
-        yield Refusal(f'the value "{text}" is not a valid IP address', "ip_sans: an address has no name and no mask")
+        yield RuleViolation(
+            f'the value "{text}" is not a valid IP address', "ip_sans: an address has no name and no mask"
+        )
     if addresses and not role.allow_ip_sans:
-        yield Refusal(
+        yield RuleViolation(
             f"IP Subject Alternative Names are not allowed in this role, but was provided via {source}",
             "allow_ip_sans: the role has allow_ip_sans=false",
         )
         return
     for text in addresses:
         if text not in strange and not is_address_allowed(text, role.allowed_ip_sans_cidr):
-            yield Refusal(
+            yield RuleViolation(
                 f'the IP address "{text}" is not allowed in this role', "allowed_ip_sans_cidr: it lies in no block"
             )
 
 
-def _check_uri_sans(role: Role, asked: Asked) -> Iterator[Refusal]:
+def _check_uri_sans(role: Role, asked: CertificateRequest) -> Iterator[RuleViolation]:
     if asked.uris and not role.allowed_uri_sans:
-        yield Refusal(
+        yield RuleViolation(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {asked.source}",
             "allowed_uri_sans: it is empty",
         )
@@ -439,43 +459,48 @@ def _check_uri_sans(role: Role, asked: Asked) -> Iterator[Refusal]:
     globs = GlobIndex(role.allowed_uri_sans if asked.uris else ())
     for uri in asked.uris:
         if globs.find(uri) is None:
-            yield Refusal(
+            yield RuleViolation(
                 f"URI Subject Alternative Names were provided via {asked.source} which are not valid for this role",
                 f"allowed_uri_sans: no pattern fits {uri[:200]}",
             )
         elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
-            yield Refusal(
+            yield RuleViolation(
                 f'the provided URI Subject Alternative Name "{uri[:200]}" is not a valid URI',
                 f"uri_sans: a URI follows RFC 3986, has a scheme, and has at most {URI_BYTES_MAX} characters of ASCII",
             )
 
 
-def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[Refusal]:
+def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViolation]:
     if not user_ids:
         return
     globs = GlobIndex(map(str.lower, role.allowed_user_ids))
     for user_id in user_ids:
         if globs.find(user_id.lower()) is None:
-            yield Refusal(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
+            yield RuleViolation(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
 
 
-def _check_fixed_limits(asked: Asked, wanted: Allowed, times: Lifetime) -> Iterator[Refusal]:
+def _check_fixed_limits(
+    asked: CertificateRequest, wanted: ApprovedRequest, times: ValidityPeriod
+) -> Iterator[RuleViolation]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
     if times.begins >= times.ends:
         relation = "equal to" if times.begins == times.ends else "later than"
-        yield Refusal(
-            f"The certificate's Not Before ({shown_moment(times.begins)}) is {relation} the certificate's Not After "
-            f"({shown_moment(times.ends)})",
+        yield RuleViolation(
+            f"The certificate's Not Before ({format_timestamp(times.begins)}) is {relation} "
+            "the certificate's Not After "
+            f"({format_timestamp(times.ends)})",
             "not_before: a certificate begins before it ends",
         )
     names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
     if len(names) > NAMES_MAX:
         yield _TOO_MANY
     if asked.common_name != wanted.common_name and not _is_among_sans(asked.common_name, wanted):
-        yield Refusal(_TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name")
+        yield RuleViolation(
+            _TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name"
+        )
 
 
-def _is_among_sans(name: str, wanted: Allowed) -> bool:
+def _is_among_sans(name: str, wanted: ApprovedRequest) -> bool:
     try:
         return name in wanted.emails or to_ascii(name) in wanted.hosts
     except NameInvalid:

@@ -8,11 +8,11 @@ from strongroom_node.engines.rabbitmq.engine import (
     CONNECTION,
     LEASE,
     ROLES,
-    Connection,
-    LeaseTimes,
+    ConnectionConfig,
     RabbitMQEngine,
+    RabbitMQLeaseConfig,
     Role,
-    exchange,
+    send_request,
 )
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
@@ -35,7 +35,7 @@ _MARKS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
 T = TypeVar("T")
 
 
-def made_name(template: str, display_name: str, role: str, now: float) -> str:
+def generate_username(template: str, display_name: str, role: str, now: float) -> str:
     """Generate a username from a template, or from the default template if it is "". Raises BadRequest."""
     values = {"DisplayName": display_name.translate(_MARKS), "RoleName": role}
     try:
@@ -52,12 +52,12 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     for name in ("connection_uri", "username", "password"):
         if not request.get(name):
             raise BadRequest(f"missing {name}")
-    connection = apply_request_fields(Connection(connection_uri="", username="", password=""), request)
+    connection = apply_request_fields(ConnectionConfig(connection_uri="", username="", password=""), request)
     try:
         web.parse_base_url(connection.connection_uri)
     except ValueError as error:
         raise BadRequest(f"connection_uri is {error}") from None
-    if len({made_name(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
+    if len({generate_username(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
         raise BadRequest("username_template makes the same name each time; it needs (uuid) or (random 20)")
     if request.get("verify_connection"):
         try:
@@ -69,12 +69,12 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     return None
 
 
-async def _verify_connection(connection: Connection) -> None:
+async def _verify_connection(connection: ConnectionConfig) -> None:
     """Raise SystemUnreachable or SystemRejected unless the configured user may create users.
 
     This calls `whoami`, because the list of users could be arbitrarily long.
     """
-    answer = await exchange(connection, "GET", "whoami")
+    answer = await send_request(connection, "GET", "whoami")
     try:
         found = answer.json() if answer.status == 200 else None
     except web.WebFailed:
@@ -135,7 +135,7 @@ PATHS = (
         "config/lease",
         fields={"ttl": Duration("How long users last."), "max_ttl": Duration("The same, with renewals.")},
         describe=msgspec.structs.asdict,
-        decide=lambda _before, request: apply_request_fields(LeaseTimes(), request),
+        decide=lambda _before, request: apply_request_fields(RabbitMQLeaseConfig(), request),
         help="Configure how long users last.",
     ),
     *ROLES.paths(

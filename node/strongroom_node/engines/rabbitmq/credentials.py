@@ -4,8 +4,15 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final
 
-from strongroom_node.engines.rabbitmq.config import made_name
-from strongroom_node.engines.rabbitmq.engine import LEASE, ROLES, LeaseTimes, NoSuchThing, RabbitMQEngine, Role
+from strongroom_node.engines.rabbitmq.config import generate_username
+from strongroom_node.engines.rabbitmq.engine import (
+    LEASE,
+    ROLES,
+    RabbitMQEngine,
+    RabbitMQLeaseConfig,
+    ResourceNotFound,
+    Role,
+)
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Text
@@ -13,10 +20,10 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
-WAIT_SECONDS: Final = 15.0
+IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a creation request that may be in flight. The request timeout is 10 seconds."""
 
-AGAIN_SECONDS: Final = 600.0
+SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before revocation runs a second time, because RabbitMQ cannot time out a request that a node sends late."""
 
 
@@ -25,20 +32,22 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f"unknown role: {name[:64]}")
-    connection = engine.connection()
+    connection = engine.get_connection_config()
     engine.system.connection().require()
     display_name = "" if request.auth is None else request.auth.display_name
-    user = made_name(connection.username_template, display_name, name, engine.system.now())
+    user = generate_username(connection.username_template, display_name, name, engine.system.now())
     password = engine.system.generate_password(connection.password_policy)
-    times = LEASE.get(engine.view) or LeaseTimes()
+    times = LEASE.get(engine.view) or RabbitMQLeaseConfig()
     secret = Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl, internal={"username": user})
-    intent = engine.system.intend(request, secret, wait_seconds=WAIT_SECONDS, again_seconds=AGAIN_SECONDS)
+    intent = engine.system.intend(
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+    )
     await _require_unused_name(engine, user)
     await intent.begin()
     try:
-        for path, body in questions_for(user, password, role):
+        for path, body in plan_creation_requests(user, password, role):
             await intent.check()
-            await engine.ask("make", "PUT", *path, body=body)
+            await engine.call_api("make", "PUT", *path, body=body)
     except Unavailable:
         raise  # the outcome is unknown
     except RequestError:
@@ -51,12 +60,12 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
 
 async def _require_unused_name(engine: RabbitMQEngine, user: str) -> None:
     """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
-    with suppress(NoSuchThing):
-        await engine.ask("make", "GET", "users", user)
+    with suppress(ResourceNotFound):
+        await engine.call_api("make", "GET", "users", user)
         raise BadRequest(f"RabbitMQ has a user {user!r} already; username_template needs (uuid) or (random 20)")
 
 
-def questions_for(user: str, password: str, role: Role) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
+def plan_creation_requests(user: str, password: str, role: Role) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
     """Yield the path and body of each API request that creates a user, in order."""
     yield ("users", user), {"password": password, "tags": role.tags}
     for vhost, rights in role.vhosts.items():
@@ -68,8 +77,8 @@ def questions_for(user: str, password: str, role: Role) -> Iterator[tuple[tuple[
 
 async def _delete_user(engine: RabbitMQEngine, user: str) -> None:
     """Delete a user if it exists. RabbitMQ closes its connections."""
-    with suppress(NoSuchThing):
-        await engine.ask("remove", "DELETE", "users", user)
+    with suppress(ResourceNotFound):
+        await engine.call_api("remove", "DELETE", "users", user)
 
 
 async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | None:
@@ -78,7 +87,7 @@ async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | 
 
 
 async def _renew_lease(engine: RabbitMQEngine, _request: Request) -> Response:
-    times = LEASE.get(engine.view) or LeaseTimes()
+    times = LEASE.get(engine.view) or RabbitMQLeaseConfig()
     return Response(secret=Secret(USER.name, ttl=times.ttl, max_ttl=times.max_ttl))
 
 

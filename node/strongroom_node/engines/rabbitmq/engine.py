@@ -17,7 +17,7 @@ from strongroom_node.sdk.records import ROLES_MAX, Records
 REASON_CHARACTERS_MAX: Final = 256
 
 
-class Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ConnectionConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The URL of RabbitMQ's management API, and the administrator's credentials."""
 
     connection_uri: str
@@ -31,7 +31,7 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Connection {self.username} at {self.connection_uri}>"
 
 
-class LeaseTimes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RabbitMQLeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The TTLs of generated users, in seconds; 0 means the mount's."""
 
     ttl: float = 0.0
@@ -46,42 +46,42 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     vhost_topics: dict[str, dict[str, dict[str, str]]] = {}
 
 
-CONNECTION: Final = Records("config/connection", Connection)
-LEASE: Final = Records("config/lease", LeaseTimes)
+CONNECTION: Final = Records("config/connection", ConnectionConfig)
+LEASE: Final = Records("config/lease", RabbitMQLeaseConfig)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
 
-class NoSuchThing(BadRequest):
+class ResourceNotFound(BadRequest):
     """RabbitMQ has no user, or no virtual host, of that name."""
 
 
 class RabbitMQEngine(Engine):
     """A RabbitMQ mount. Each API request uses its own connection."""
 
-    def connection(self) -> Connection:
+    def get_connection_config(self) -> ConnectionConfig:
         """Return the connection settings. Raise BadRequest if they are not configured."""
         found = CONNECTION.get(self.view)
         if found is None:
             raise BadRequest("config/connection is missing")
         return found
 
-    async def ask(self, operation: str, method: str, *path: str, body: Any = None) -> None:
+    async def call_api(self, operation: str, method: str, *path: str, body: Any = None) -> None:
         """Send one API request to the given path segments. `operation` is "make" or "remove".
 
-        Raises NoSuchThing, BadRequest for other errors that the caller can fix, SystemRejected and SystemUnreachable.
+        Raises ResourceNotFound, BadRequest for other errors of the caller, SystemRejected and SystemUnreachable.
         """
-        connection = self.connection()
+        connection = self.get_connection_config()
         with self.system.connection().asking(operation):
-            answer = await exchange(connection, method, *path, body=body)
+            answer = await send_request(connection, method, *path, body=body)
         if answer.status == 404:
-            raise NoSuchThing(f"RabbitMQ does not find {' '.join(path)}")
+            raise ResourceNotFound(f"RabbitMQ does not find {' '.join(path)}")
         if answer.status >= 300:
             raise BadRequest(
                 f"RabbitMQ refuses {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
             )
 
 
-async def exchange(connection: Connection, method: str, *path: str, body: Any = None) -> web.WebResponse:
+async def send_request(connection: ConnectionConfig, method: str, *path: str, body: Any = None) -> web.WebResponse:
     """Send one API request and return the response. Raises SystemUnreachable, or SystemRejected for wrong settings."""
     url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
     login = encode_base64(f"{connection.username}:{connection.password}".encode())

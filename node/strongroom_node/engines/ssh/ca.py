@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.engine import SSHEngine
-from strongroom_node.engines.ssh.keypair import Private
+from strongroom_node.engines.ssh.keypair import PrivateKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
@@ -17,11 +17,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 RSA_BITS_DEFAULT: Final = 4096
-_PRESENT: Final = "keys are already configured; delete them before reconfiguring"
+_ALREADY_CONFIGURED: Final = "keys are already configured; delete them before reconfiguring"
 _MISSING: Final = "keys haven't been configured yet: write to config/ca"
 
 
-class Stored(msgspec.Struct, frozen=True, kw_only=True):
+class StoredCA(msgspec.Struct, frozen=True, kw_only=True):
     """The stored CA: the private key in PKCS#8, and the OpenSSH public key, with a trailing newline if generated."""
 
     private: bytes
@@ -32,26 +32,26 @@ class Stored(msgspec.Struct, frozen=True, kw_only=True):
         return f"<Stored authority {self.public.strip()}>"
 
 
-AUTHORITY: Final = Records("authority", Stored)
+CA: Final = Records("authority", StoredCA)
 
 
-class Authority:
+class LoadedCA:
     """The loaded CA key, cached between requests."""
 
     __slots__ = ("is_slow", "private", "public")
 
     def __init__(self, packed: bytes) -> None:
-        stored = AUTHORITY.decode(packed)
+        stored = CA.decode(packed)
         self.public = stored.public
         self.private = cast(
-            "Private", serialization.load_der_private_key(stored.private, None, unsafe_skip_rsa_key_validation=True)
+            "PrivateKey", serialization.load_der_private_key(stored.private, None, unsafe_skip_rsa_key_validation=True)
         )
         self.is_slow = isinstance(self.private, rsa.RSAPrivateKey)
 
 
-def authority_of(engine: SSHEngine) -> Authority:
+def require_ca(engine: SSHEngine) -> LoadedCA:
     """Return the mount's CA. Raise BadRequest if none is configured."""
-    found = engine.view.get_checked(AUTHORITY.folder, Authority)
+    found = engine.view.get_checked(CA.folder, LoadedCA)
     if found is None:
         raise BadRequest(_MISSING)
     return found
@@ -63,48 +63,48 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     generated = bool(request.get("generate_signing_key", not (private_text or public_text)))
     if generated and (private_text or public_text):
         raise BadRequest("public_key and private_key must not be set when generate_signing_key is set to true")
-    if engine.view.index_of(AUTHORITY.folder):
-        raise BadRequest(_PRESENT)
+    if engine.view.index_of(CA.folder):
+        raise BadRequest(_ALREADY_CONFIGURED)
     if generated:
-        wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
-        private = await engine.system.run_long(wanted.make)
+        wanted = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
+        private = await engine.system.run_long(wanted.generate_key)
     else:
         private = await engine.system.run_blocking(_import_key_pair, private_text, public_text)
-    stored = Stored(
+    stored = StoredCA(
         private=private.private_bytes(
             serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ),
-        public=keypair.public_text(private.public_key()) + ("\n" if generated else ""),
+        public=keypair.encode_public_key(private.public_key()) + ("\n" if generated else ""),
     )
 
-    def first(before: Stored | None, _request: Request) -> Stored:
+    def first(before: StoredCA | None, _request: Request) -> StoredCA:
         if before is not None:
-            raise BadRequest(_PRESENT)
+            raise BadRequest(_ALREADY_CONFIGURED)
         return stored
 
-    await AUTHORITY.change(engine, request, first)
+    await CA.change(engine, request, first)
     return Response(data={"public_key": stored.public}) if generated else None
 
 
-def _import_key_pair(private_text: str, public_text: str) -> Private:
+def _import_key_pair(private_text: str, public_text: str) -> PrivateKey:
     """Parse an imported key pair, check that its keys match, and return the private key. Raises BadRequest."""
     for name, text in (("public_key", public_text), ("private_key", private_text)):
         if not text:
             raise BadRequest(f"missing {name}")
-    private, public = keypair.read_private(private_text), keypair.read_public(public_text)
-    if keypair.public_text(private.public_key()) != keypair.public_text(public):
+    private, public = keypair.parse_private_key(private_text), keypair.parse_public_key(public_text)
+    if keypair.encode_public_key(private.public_key()) != keypair.encode_public_key(public):
         raise BadRequest("private_key and public_key do not belong together")
     return private
 
 
 async def read(engine: SSHEngine, _request: Request) -> Response | None:
     """Return the CA's public key."""
-    return Response(data={"public_key": authority_of(engine).public})
+    return Response(data={"public_key": require_ca(engine).public})
 
 
-async def read_public(engine: SSHEngine, _request: Request) -> Response | None:
+async def read_public_key_file(engine: SSHEngine, _request: Request) -> Response | None:
     """Return the CA's public key as a file for `TrustedUserCAKeys`. No token is required."""
-    return Response(raw=EncodedResponse(200, authority_of(engine).public.strip().encode() + b"\n", "text/plain"))
+    return Response(raw=EncodedResponse(200, require_ca(engine).public.strip().encode() + b"\n", "text/plain"))
 
 
 async def reject_dynamic_keys(_engine: SSHEngine, _request: Request) -> Response | None:
@@ -118,7 +118,7 @@ _MANAGED_KEY: Final = Unsupported("Managed keys are not supported; generate or i
 _SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; restore the whole snapshot.", query=True)
 
 PATHS = (
-    *AUTHORITY.paths(
+    *CA.paths(
         "config/ca",
         watchable=True,
         fields={
@@ -134,14 +134,14 @@ PATHS = (
         },
         read=read,
         write=configure,
-        delete=AUTHORITY.delete,
+        delete=CA.delete,
         help="Configure the keys that sign.",
     ),
     Path(
         "public_key",
-        read=read_public,
+        read=read_public_key_file,
         unauthenticated=True,
-        record=AUTHORITY.locate,
+        record=CA.locate,
         help="Read the public key that is to be trusted.",
     ),
     Path("tidy/dynamic-keys", delete=reject_dynamic_keys, help="Not supported: dynamic keys are obsolete."),

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
-from strongroom_node.engines.ssh.keypair import Private, Public, public_blob
+from strongroom_node.engines.ssh.keypair import PrivateKey, PublicKey, encode_public_blob
 
 SIGNER_DEFAULT: Final = "rsa-sha2-256"
 _HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
@@ -21,18 +21,18 @@ SIGNERS: Final = ("", "default", *_HASHES)
 """The signature algorithms that a role may select for an RSA CA."""
 
 _DRAFT_KEY: Final = ed25519.Ed25519PrivateKey.generate()
-_DRAFT_END_BYTES: Final = 4 + len(public_blob(_DRAFT_KEY.public_key())) + 4 + (4 + len("ssh-ed25519") + 4 + 64)
+_DRAFT_END_BYTES: Final = 4 + len(encode_public_blob(_DRAFT_KEY.public_key())) + 4 + (4 + len("ssh-ed25519") + 4 + 64)
 """Size of the draft's last two fields: the signing key and the signature."""
 
 TYPES: Final = {"user": SSHCertificateType.USER, "host": SSHCertificateType.HOST}
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class SSHCertificateTemplate:
     """The contents of a certificate. Times are Unix seconds."""
 
     type: str
-    public: Public
+    public: PublicKey
     serial: int
     key_id: str
     principals: Sequence[str]
@@ -42,7 +42,7 @@ class Contents:
     extensions: Mapping[str, str]
 
 
-def sign(contents: Contents, authority: Private, signer: str) -> str:
+def sign_certificate(contents: SSHCertificateTemplate, authority: PrivateKey, signer: str) -> str:
     """Sign a certificate and return it as one line of text. Takes 10 ms with an RSA-4096 CA."""
     builder = (
         SSHCertificateBuilder()
@@ -71,7 +71,7 @@ def sign(contents: Contents, authority: Private, signer: str) -> str:
 def _sign_with_rsa(draft: str, authority: rsa.RSAPrivateKey, signer: str) -> str:
     """Replace the draft's signature with that of an RSA CA. The library's builder supports only SHA-512."""
     kind, _, text = draft.partition(" ")
-    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(public_blob(authority.public_key()))
+    body = b64decode(text)[:-_DRAFT_END_BYTES] + _pack_string(encode_public_blob(authority.public_key()))
     signature = authority.sign(body, padding.PKCS1v15(), _HASHES[signer])
     return f"{kind} {b64encode(body + _pack_string(_pack_string(signer.encode()) + _pack_string(signature))).decode()}"
 

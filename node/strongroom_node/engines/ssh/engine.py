@@ -40,7 +40,7 @@ class SigningRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     allow_empty_principals: bool = False
 
 
-class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="otp"):
+class OTPRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="key_type", tag="otp"):
     """A role for OTPs: the users and hosts for which they may be generated."""
 
     allowed_users: str = ""
@@ -51,7 +51,7 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     allowed_users_template: bool = False
 
 
-Role = SigningRole | PasswordRole
+Role = SigningRole | OTPRole
 
 
 def _sync_zero_address_roles(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
@@ -60,15 +60,15 @@ def _sync_zero_address_roles(tx: Transaction, name: str, before: Role | None, af
     A later role with the same name must not inherit access to every host.
     """
     names = ZERO_ADDRESS.get(tx) or ()
-    if name in names and isinstance(before, PasswordRole) != isinstance(after, PasswordRole):
-        kept = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), PasswordRole))
+    if name in names and isinstance(before, OTPRole) != isinstance(after, OTPRole):
+        kept = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), OTPRole))
         ZERO_ADDRESS.put(tx, "", names, kept or None)
 
 
 def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:
     """Raise BadRequest unless every name refers to an OTP role."""
     for name in names or ():
-        if not isinstance(ROLES.get(tx, name), PasswordRole):
+        if not isinstance(ROLES.get(tx, name), OTPRole):
             raise BadRequest(f'Role "{name}" not found, or not of type otp')
 
 
@@ -80,11 +80,11 @@ ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[st
 class SSHEngine(Engine):
     """An SSH mount."""
 
-    def role(self, name: str) -> Role | None:
+    def get_role(self, name: str) -> Role | None:
         """Return the role with this name, or None."""
         return ROLES.get(self.view, name)
 
-    def fill(self, request: Request, text: str, refused: str = NAME_MARKS) -> str | None:
+    def expand_template(self, request: Request, text: str, refused: str = NAME_MARKS) -> str | None:
         """Expand the identity templates in a string for the caller. Return None if that is not possible.
 
         Values that contain a character of `refused` are rejected. A comma would create several principals, and `*`
@@ -94,16 +94,16 @@ class SSHEngine(Engine):
         return self.system.fill_template(text, entity_id, refused)
 
 
-def role_type(role: Role) -> str:
+def get_key_type(role: Role) -> str:
     """Return the role's key type: `ca` or `otp`."""
     return str(role.__struct_config__.tag)
 
 
-def words(text: str) -> list[str]:
+def split_comma_list(text: str) -> list[str]:
     """Split a comma-separated list, dropping whitespace and empty items."""
     return [word.strip() for word in text.split(",") if word.strip()]
 
 
-def unknown_role(name: str) -> BadRequest:
+def build_unknown_role_error(name: str) -> BadRequest:
     """Build the error for signing with a role that does not exist."""
     return BadRequest(f"Unknown role: {name}")

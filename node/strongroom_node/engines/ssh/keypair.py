@@ -13,8 +13,8 @@ from strongroom_node.sdk.certificates import check_pem_keys
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.keys import validate_private_key
 
-Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 KEY_TEXT_BYTES_MAX: Final = 16 << 10
 """Maximum size of an encoded key. An RSA-4096 private key is 3.3 KiB."""
@@ -36,46 +36,46 @@ _NAMES: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class SSHKeySpec:
     """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
 
     name: str
     bits: int
 
-    def make(self) -> Private:
+    def generate_key(self) -> PrivateKey:
         """Generate a private key."""
         if self.name == "rsa":
             return rsa.generate_private_key(65537, self.bits)
         return ec.generate_private_key(CURVES[self.bits]) if self.name == "ec" else ed25519.Ed25519PrivateKey.generate()
 
 
-def wanted(name: str, bits: int, rsa_bits: int) -> Wanted:
+def parse_key_spec(name: str, bits: int, rsa_bits: int) -> SSHKeySpec:
     """Validate a requested key type and size. `rsa_bits` is the default size for RSA. Raises BadRequest."""
     if name not in _NAMES:
         raise BadRequest(f"unknown ssh key pair algorithm: {name[:32]}")
     kind, named_bits = _NAMES[name]
     if kind == "ed25519":
-        return Wanted(kind, 0)
+        return SSHKeySpec(kind, 0)
     chosen = bits or named_bits or (rsa_bits if kind == "rsa" else 256)
     allowed = RSA_BITS if kind == "rsa" else ((named_bits,) if named_bits else tuple(CURVES))
     if chosen not in allowed:
         raise BadRequest(f"a key of type {name} has {' or '.join(map(str, allowed))} bits, not {chosen}")
-    return Wanted(kind, chosen)
+    return SSHKeySpec(kind, chosen)
 
 
-def read_public(text: str) -> Public:
+def parse_public_key(text: str) -> PublicKey:
     """Parse a public key in OpenSSH format. Raise BadRequest for anything else, including a certificate."""
     kind = text.partition(" ")[0]
     try:
         if len(text) > KEY_TEXT_BYTES_MAX or kind not in _NAMES:
             raise ValueError
-        return cast("Public", serialization.load_ssh_public_key(text.encode()))
+        return cast("PublicKey", serialization.load_ssh_public_key(text.encode()))
     except UNREADABLE:
         known = ", ".join(name for name in _NAMES if "-" in name)
         raise BadRequest(f"not a public key that we can sign with or for; types are {known}") from None
 
 
-def read_private(text: str) -> Private:
+def parse_private_key(text: str) -> PrivateKey:
     """Load and validate a private key in PEM, in OpenSSH's format or another. Raises BadRequest."""
     try:
         if len(text) > KEY_TEXT_BYTES_MAX:
@@ -87,22 +87,22 @@ def read_private(text: str) -> Private:
     except UNREADABLE:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
     is_curve_known = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in _CURVE_NAMES
-    if not isinstance(private, Private) or not is_curve_known:
+    if not isinstance(private, PrivateKey) or not is_curve_known:
         raise BadRequest("could not parse private_key provided value: not a type of key that signs certificates")
     return private
 
 
-def public_text(key: Public) -> str:
+def encode_public_key(key: PublicKey) -> str:
     """Encode a public key in OpenSSH format, without a comment."""
     return key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
 
 
-def public_blob(key: Public) -> bytes:
+def encode_public_blob(key: PublicKey) -> bytes:
     """Return the public key in SSH wire format, from which fingerprints are computed."""
-    return b64decode(public_text(key).partition(" ")[2])
+    return b64decode(encode_public_key(key).partition(" ")[2])
 
 
-def private_text(key: Private) -> str:
+def encode_private_key(key: PrivateKey) -> str:
     """Encode a private key in a PEM format that every OpenSSH version can read."""
     form = serialization.PrivateFormat
     return key.private_bytes(
@@ -112,7 +112,7 @@ def private_text(key: Private) -> str:
     ).decode()
 
 
-def check_lengths(key: Public, allowed: Mapping[str, tuple[int, ...]]) -> None:
+def check_key_length(key: PublicKey, allowed: Mapping[str, tuple[int, ...]]) -> None:
     """Raise BadRequest unless a role allows keys of this type and size.
 
     A named curve and Ed25519 have a fixed size, so any configured number matches. Ed25519 counts as 0 bits.

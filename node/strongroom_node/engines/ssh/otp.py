@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, PasswordRole, SSHEngine, words
+from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, OTPRole, SSHEngine, split_comma_list
 from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
@@ -20,7 +20,7 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.crypto.entropy import generate_uuid7
 from strongroom_storage.transaction import Transaction
 
-PASSWORDS: Final = "otp/"
+OTPS: Final = "otp/"
 """Prefix of OTP records, keyed by the OTP's timestamp and SHA-256 hash, because storage paths are not encrypted.
 
 OTPs that expire together are therefore adjacent. They have 74 random bits and need no salt. OTPs of earlier releases
@@ -33,7 +33,7 @@ _ECHO: Final = ("verify-echo-request", "verify-echo-response")
 """The request and response with which the helper tests its connection to the server."""
 
 
-class Password(msgspec.Struct, frozen=True, kw_only=True):
+class OTPRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The user, host and role for which an OTP is valid."""
 
     username: str
@@ -42,7 +42,7 @@ class Password(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Password).decode
+_decode: Final = msgspec.msgpack.Decoder(OTPRecord).decode
 
 
 def _parse_address(request: Request) -> str:
@@ -60,25 +60,25 @@ def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
     return ZERO_ADDRESS.get(engine.view) or ()
 
 
-def _is_host_allowed(role: PasswordRole, address: str, is_zero_address: bool) -> bool:
+def _is_host_allowed(role: OTPRole, address: str, is_zero_address: bool) -> bool:
     """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
-    blocks, excluded = words(role.cidr_list), words(role.exclude_cidr_list)
+    blocks, excluded = split_comma_list(role.cidr_list), split_comma_list(role.exclude_cidr_list)
     is_inside = is_zero_address or (bool(blocks) and is_address_allowed(address, blocks))
     return is_inside and not (excluded and is_address_allowed(address, excluded))
 
 
-async def make(engine: SSHEngine, request: Request) -> Response | None:
+async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
     """Generate an OTP for a user on a host."""
     name = request.fields["role"]
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
         raise BadRequest(f'Role "{name}" not found')
-    if not isinstance(role, PasswordRole):
+    if not isinstance(role, OTPRole):
         raise BadRequest(f"role {name} signs keys, it has no credentials")
     address, username = _parse_address(request), request.get("username", "") or role.default_user
-    allowed = words(role.allowed_users)
+    allowed = split_comma_list(role.allowed_users)
     if role.allowed_users_template:
-        allowed = [user for text in allowed if (user := engine.fill(request, text)) is not None]
+        allowed = [user for text in allowed if (user := engine.expand_template(request, text)) is not None]
     if username != role.default_user and username not in allowed and allowed != ["*"]:
         raise BadRequest("Username is not present is allowed users list")
     if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
@@ -88,14 +88,14 @@ async def make(engine: SSHEngine, request: Request) -> Response | None:
     intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": record}))
     return await intent.settle(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
-        lambda tx: tx.put(record, _encode(Password(username=username, ip=address, role_name=name))),
+        lambda tx: tx.put(record, _encode(OTPRecord(username=username, ip=address, role_name=name))),
     )
 
 
 def _build_otp_path(password: str) -> str:
     """Return the storage path of an OTP."""
     timed, digest = _TIMED.match(password), hashlib.sha256(password.encode(errors="replace")).hexdigest()
-    return PASSWORDS + "".join(timed.groups() if timed else ()) + digest
+    return OTPS + "".join(timed.groups() if timed else ()) + digest
 
 
 def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
@@ -105,7 +105,7 @@ def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
 SECRET: Final = SecretType("otp", drop=_delete_otp)
 
 
-async def verify(engine: SSHEngine, request: Request) -> Response | None:
+async def verify_otp(engine: SSHEngine, request: Request) -> Response | None:
     """Verify and consume an OTP, and return the user, host and role for which it was valid."""
     password = str(request.get("otp", ""))
     if password == _ECHO[0]:
@@ -122,13 +122,13 @@ async def verify(engine: SSHEngine, request: Request) -> Response | None:
     return Response(data=msgspec.structs.asdict(_decode(packed)))
 
 
-async def lookup(engine: SSHEngine, request: Request) -> Response | None:
+async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
     address, anywhere = _parse_address(request), _get_zero_address_roles(engine)
     found = []
     for name in ROLES.names(engine.view):
-        role = engine.role(name)
-        if isinstance(role, PasswordRole):
+        role = engine.get_role(name)
+        if isinstance(role, OTPRole):
             if _is_host_allowed(role, address, name in anywhere):
                 found.append(name)
             await asyncio.sleep(0)  # parsing one role's CIDR blocks takes up to 3 ms
@@ -151,21 +151,21 @@ PATHS = (
             "ip": Text("Address of the host.", required=True),
             "username": Text("User of the host; the role's default if not given."),
         },
-        update=make,
+        update=generate_otp,
         answer={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
         help="Make a one-time password.",
     ),
     Path(
         "verify",
         fields={"otp": Text("The password.", required=True, secret=True)},
-        update=verify,
+        update=verify_otp,
         unauthenticated=True,
         help="Check a one-time password, which uses it up.",
     ),
     Path(
         "lookup",
         fields={"ip": Text("Address of the host.", required=True)},
-        update=lookup,
+        update=lookup_roles,
         where=Where.ANY,
         answer={"roles": StringList("The roles that cover the address.")},
         help="List the roles that give passwords for a host.",

@@ -5,7 +5,15 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.ssh.certificate import SIGNERS
-from strongroom_node.engines.ssh.engine import ROLES, PasswordRole, Role, SigningRole, SSHEngine, role_type, words
+from strongroom_node.engines.ssh.engine import (
+    ROLES,
+    OTPRole,
+    Role,
+    SigningRole,
+    SSHEngine,
+    get_key_type,
+    split_comma_list,
+)
 from strongroom_node.sdk.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
@@ -25,7 +33,7 @@ def _build_role(_before: Role | None, request: Request) -> Role:
         raise BadRequest("dynamic key type roles are no longer supported")
     if kind not in {"ca", "otp"}:
         raise BadRequest("invalid key type")
-    return _build_signing_role(request) if kind == "ca" else _build_password_role(request)
+    return _build_signing_role(request) if kind == "ca" else _build_otp_role(request)
 
 
 def _collect_fields(request: Request, kind: type[Role]) -> dict[str, Any]:
@@ -58,14 +66,14 @@ def _parse_key_lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
         raise BadRequest("allowed_user_key_lengths maps types of keys to a number of bits, or a list of them") from None
 
 
-def _build_password_role(request: Request) -> PasswordRole:
-    role = PasswordRole(**_collect_fields(request, PasswordRole))
+def _build_otp_role(request: Request) -> OTPRole:
+    role = OTPRole(**_collect_fields(request, OTPRole))
     if not role.default_user:
         raise BadRequest("missing default user")
     if not 0 < role.port < 65536:
         raise BadRequest("port must be between 1 and 65535")
     for name in ("cidr_list", "exclude_cidr_list"):
-        blocks = words(getattr(role, name))
+        blocks = split_comma_list(getattr(role, name))
         if len(blocks) > CIDRS_MAX:
             raise BadRequest(f"{name} has more than {CIDRS_MAX} address blocks")
         try:
@@ -76,8 +84,8 @@ def _build_password_role(request: Request) -> PasswordRole:
 
 
 def _describe_role(role: Role) -> dict[str, Any]:
-    data = {"key_type": role_type(role), **msgspec.structs.asdict(role)}
-    if isinstance(role, PasswordRole) and not role.allowed_users_template:
+    data = {"key_type": get_key_type(role), **msgspec.structs.asdict(role)}
+    if isinstance(role, OTPRole) and not role.allowed_users_template:
         del data["allowed_users_template"]  # Vault has this field for CA roles only
     return data
 
@@ -85,8 +93,8 @@ def _describe_role(role: Role) -> dict[str, Any]:
 async def list_names(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles with their key types."""
     names = ROLES.names(engine.view, *request.page)
-    found = ((name, engine.role(name)) for name in names)
-    return listing(names, {name: {"key_type": role_type(role)} for name, role in found if role is not None})
+    found = ((name, engine.get_role(name)) for name in names)
+    return listing(names, {name: {"key_type": get_key_type(role)} for name, role in found if role is not None})
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -7,10 +7,10 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.ssh import keypair
-from strongroom_node.engines.ssh.ca import authority_of
-from strongroom_node.engines.ssh.certificate import TYPES, Contents, sign
-from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, unknown_role, words
-from strongroom_node.engines.ssh.keypair import Public
+from strongroom_node.engines.ssh.ca import require_ca
+from strongroom_node.engines.ssh.certificate import TYPES, SSHCertificateTemplate, sign_certificate
+from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, build_unknown_role_error, split_comma_list
+from strongroom_node.engines.ssh.keypair import PublicKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
 from strongroom_node.sdk.path import Path, Where
@@ -34,21 +34,21 @@ async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
     role = _get_signing_role(engine, request)
     if not (text := request.get("public_key", "")):
         raise BadRequest("missing public_key")
-    public = keypair.read_public(text)
-    keypair.check_lengths(public, role.allowed_user_key_lengths)
+    public = keypair.parse_public_key(text)
+    keypair.check_key_length(public, role.allowed_user_key_lengths)
     return await _sign_certificate(engine, request, role, public)
 
 
 async def issue(engine: SSHEngine, request: Request) -> Response | None:
     """Generate a key pair and sign it. The private key is returned but not stored."""
     role = _get_signing_role(engine, request)
-    wanted = keypair.wanted(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
-    private = await engine.system.run_long(wanted.make)
-    keypair.check_lengths(private.public_key(), role.allowed_user_key_lengths)
+    wanted = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
+    private = await engine.system.run_long(wanted.generate_key)
+    keypair.check_key_length(private.public_key(), role.allowed_user_key_lengths)
     response = await _sign_certificate(engine, request, role, private.public_key())
     response.data = {
         **(response.data or {}),
-        "private_key": keypair.private_text(private),
+        "private_key": keypair.encode_private_key(private),
         "private_key_type": wanted.name,
     }
     return response
@@ -56,20 +56,20 @@ async def issue(engine: SSHEngine, request: Request) -> Response | None:
 
 def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
     name = request.fields["role"]
-    role = engine.role(name)
+    role = engine.get_role(name)
     if role is None:
-        raise unknown_role(name)
+        raise build_unknown_role_error(name)
     if not isinstance(role, SigningRole):
         raise BadRequest(f"role {name} is for one-time passwords, it signs nothing")
     return role
 
 
-async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: Public) -> Response:
-    authority = authority_of(engine)
+async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: PublicKey) -> Response:
+    authority = require_ca(engine)
     _check_request_size(request)
     now, serial = int(engine.system.now()), int.from_bytes(random_bytes(8), "big")
     response = Response()
-    contents = Contents(
+    contents = SSHCertificateTemplate(
         type=_select_cert_type(request, role),
         public=public,
         serial=serial,
@@ -81,7 +81,7 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
         extensions=_select_extensions(engine, request, role, response),
     )
     _check_certificate_size(contents)
-    job = partial(sign, contents, authority.private, role.algorithm_signer)
+    job = partial(sign_certificate, contents, authority.private, role.algorithm_signer)
     response.data = {
         "serial_number": f"{serial:x}",
         "signed_key": await engine.system.run_blocking(job) if authority.is_slow else job(),
@@ -97,7 +97,7 @@ def _check_request_size(request: Request) -> None:
         raise BadRequest(_TOO_LONG)
 
 
-def _check_certificate_size(contents: Contents) -> None:
+def _check_certificate_size(contents: SSHCertificateTemplate) -> None:
     options = (*contents.critical_options.items(), *contents.extensions.items())
     texts = (contents.key_id, *contents.principals, *(text for option in options for text in option))
     if sum(len(text.encode()) for text in texts) > TEXT_BYTES_MAX:
@@ -113,7 +113,7 @@ def _select_cert_type(request: Request, role: SigningRole) -> str:
     return asked
 
 
-def _build_key_id(request: Request, role: SigningRole, public: Public) -> str:
+def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str:
     """Return the key ID, which servers log when the certificate is used."""
     if asked := request.get("key_id", ""):
         if not role.allow_user_key_ids:
@@ -123,7 +123,7 @@ def _build_key_id(request: Request, role: SigningRole, public: Public) -> str:
     values = {
         "token_display_name": name,
         "role_name": request.fields["role"],
-        "public_key_hash": hashlib.sha256(keypair.public_blob(public)).hexdigest(),
+        "public_key_hash": hashlib.sha256(keypair.encode_public_blob(public)).hexdigest(),
     }
     usual = "vault-{{token_display_name}}-{{public_key_hash}}" if name else "vault-{{public_key_hash}}"
     return _PLACEHOLDER.sub(lambda found: values.get(found[1], found[0]), role.key_id_format or usual)
@@ -148,9 +148,9 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
         if is_host
         else (role.allowed_users, role.allowed_users_template)
     )
-    asked = sorted(set(words(request.get("valid_principals", ""))))
+    asked = sorted(set(split_comma_list(request.get("valid_principals", ""))))
     if not asked and not is_host:
-        asked = words(role.default_user)
+        asked = split_comma_list(role.default_user)
         if role.default_user_template:
             asked = [_expand_template(engine, request, text) for text in asked]
     if not asked and not role.allow_empty_principals:
@@ -162,9 +162,9 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
         raise BadRequest(f"a certificate has at most {PRINCIPALS_MAX} principals")
     if not asked or allowed.strip() == "*":
         return asked
-    names = frozenset(words(allowed))
+    names = frozenset(split_comma_list(allowed))
     if is_templated:
-        names = frozenset(filter(None, (engine.fill(request, text) for text in names)))
+        names = frozenset(filter(None, (engine.expand_template(request, text) for text in names)))
     if not names:
         raise BadRequest("role is not configured to allow any principals")
     longest = max(map(len, names)) if is_host else 0
@@ -183,7 +183,7 @@ def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: Sig
 
 
 def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
-    found = engine.fill(request, text)
+    found = engine.expand_template(request, text)
     if found is None:
         raise BadRequest(f"template '{text}' could not be rendered: the caller's identity has no such value")
     return found
@@ -191,7 +191,7 @@ def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
 
 def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str, str]:
     asked: dict[str, str] = request.get("critical_options", {})
-    allowed = words(role.allowed_critical_options)
+    allowed = split_comma_list(role.allowed_critical_options)
     if allowed and (strange := sorted(name for name in asked if name not in allowed)):
         raise BadRequest(f"critical options not on allowed list: [{' '.join(strange)}]")
     return asked or role.default_critical_options
@@ -200,14 +200,14 @@ def _select_critical_options(request: Request, role: SigningRole) -> Mapping[str
 def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, response: Response) -> Mapping[str, str]:
     asked: dict[str, str] = request.get("extensions", {})
     if asked:
-        allowed = words(role.allowed_extensions)
+        allowed = split_comma_list(role.allowed_extensions)
         strange = sorted(name for name in asked if name not in allowed)
         if strange and role.allowed_extensions.strip() != "*":
             raise BadRequest(f"extensions [{' '.join(strange)}] are not on allowed list")
         return asked
     if not role.default_extensions_template:
         return role.default_extensions
-    found = {name: engine.fill(request, text, refused="") for name, text in role.default_extensions.items()}
+    found = {name: engine.expand_template(request, text, refused="") for name, text in role.default_extensions.items()}
     if absent := sorted(name for name, value in found.items() if value is None):
         response.warn(f"extensions [{' '.join(absent)}] are left out: the caller's identity has no value for them")
     return {name: value for name, value in found.items() if value is not None}

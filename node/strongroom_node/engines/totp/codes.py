@@ -2,7 +2,7 @@
 
 import msgspec
 
-from strongroom_node.engines.totp.engine import KEYS, Key, TOTPEngine
+from strongroom_node.engines.totp.engine import KEYS, StoredTOTPKey, TOTPEngine
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
@@ -11,9 +11,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-async def read(engine: TOTPEngine, request: Request) -> Response | None:
+async def generate_code(engine: TOTPEngine, request: Request) -> Response | None:
     """Return the current code and its expiry."""
-    totp = _require_key(engine.key(request.fields["name"]), request).totp
+    totp = _require_key(engine.get_key(request.fields["name"]), request).totp
     now = engine.system.now()
     counter = totp.counter(now)
     return Response(
@@ -26,7 +26,7 @@ async def read(engine: TOTPEngine, request: Request) -> Response | None:
     )
 
 
-async def check(engine: TOTPEngine, request: Request) -> Response | None:
+async def validate_code(engine: TOTPEngine, request: Request) -> Response | None:
     """Validate a code. An accepted code cannot be used again."""
     name, code = request.fields["name"], str(request.get("code", "")).strip()
     if not code:
@@ -47,7 +47,7 @@ async def check(engine: TOTPEngine, request: Request) -> Response | None:
     return Response(data={"valid": bool(periods)})
 
 
-def _require_key(key: Key | None, request: Request) -> Key:
+def _require_key(key: StoredTOTPKey | None, request: Request) -> StoredTOTPKey:
     if key is None:
         raise BadRequest(f"unknown key: {request.fields['name']}")
     return key
@@ -57,8 +57,8 @@ PATHS = (
     Path(
         "code/{name}",
         fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to check.", secret=True)},
-        read=read,
-        update=check,
+        read=generate_code,
+        update=validate_code,
         answer={"code": Text("The current code.", secret=True)},
         help="Read the code of now, or check one.",
     ),

@@ -9,7 +9,7 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.totp import TOTP
 
 
-class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class StoredTOTPKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored key. `used` holds the time steps of accepted codes for as long as they could be replayed."""
 
     totp: TOTP
@@ -18,12 +18,12 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     used: tuple[int, ...] = ()
 
 
-KEYS: Final = Records("key/", Key, key=str)
+KEYS: Final = Records("key/", StoredTOTPKey, key=str)
 
 
 class TOTPEngine(Engine):
     """A TOTP mount."""
 
-    def key(self, name: str) -> Key | None:
+    def get_key(self, name: str) -> StoredTOTPKey | None:
         """Return a key's record, or None if the key does not exist."""
         return KEYS.get(self.view, name)

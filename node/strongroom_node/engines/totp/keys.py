@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import msgspec
 
-from strongroom_node.engines.totp.engine import KEYS, Key, TOTPEngine
+from strongroom_node.engines.totp.engine import KEYS, StoredTOTPKey, TOTPEngine
 from strongroom_node.sdk import qr
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -32,7 +32,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
         raise BadRequest(f"issuer and account_name have at most {LABEL_CHARACTERS_MAX} characters")
     answer = await _export_key(engine, key, request) if generated and request.get("exported") else None
 
-    def changed(before: Key | None, _request: Request) -> Key:
+    def changed(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
             return key
         return msgspec.structs.replace(key, used=before.used)
@@ -46,7 +46,7 @@ def _has_same_codes(old: TOTP, new: TOTP) -> bool:
     return old.period == new.period and hmac.compare_digest(old.secret, new.secret)
 
 
-def _generate_key(request: Request) -> Key:
+def _generate_key(request: Request) -> StoredTOTPKey:
     """Build a key with a new random secret. Raises BadRequest."""
     for name in ("key", "url"):
         if request.get(name, ""):
@@ -62,10 +62,10 @@ def _generate_key(request: Request) -> Key:
         raise BadRequest("the account_name value is required for generated keys")
     if not issuer:
         raise BadRequest("the issuer value is required for generated keys")
-    return Key(totp=_build_totp(request, random_bytes(size)), issuer=issuer, account=account)
+    return StoredTOTPKey(totp=_build_totp(request, random_bytes(size)), issuer=issuer, account=account)
 
 
-async def _export_key(engine: TOTPEngine, key: Key, request: Request) -> Response:
+async def _export_key(engine: TOTPEngine, key: StoredTOTPKey, request: Request) -> Response:
     """Return a new key's otpauth URL and its QR code. The secret is never returned again."""
     url, pixels = key.totp.url(key.issuer, key.account), request.get("qr_size")
     if not pixels:
@@ -77,11 +77,13 @@ async def _export_key(engine: TOTPEngine, key: Key, request: Request) -> Respons
     return Response(data={"barcode": encode_base64(picture), "url": url})
 
 
-def _import_key(request: Request) -> Key:
+def _import_key(request: Request) -> StoredTOTPKey:
     """Build a key from an imported secret or URL. The URL takes precedence over other fields. Raises BadRequest."""
     issuer, account = request.get("issuer", ""), request.get("account_name", "")
     if not (url := request.get("url", "")):
-        return Key(totp=_build_totp(request, _decode_secret(request.get("key", ""))), issuer=issuer, account=account)
+        return StoredTOTPKey(
+            totp=_build_totp(request, _decode_secret(request.get("key", ""))), issuer=issuer, account=account
+        )
     try:
         parts = urlsplit(url)
         asked = dict(reversed(parse_qsl(parts.query)))
@@ -98,7 +100,7 @@ def _import_key(request: Request) -> Key:
         digits=_parse_url_number(asked, "digits"),
         algorithm=asked.get("algorithm", ""),
     )
-    return Key(totp=totp, issuer=asked.get("issuer") or issuer, account=account)
+    return StoredTOTPKey(totp=totp, issuer=asked.get("issuer") or issuer, account=account)
 
 
 def _decode_secret(text: str) -> bytes:
@@ -134,7 +136,7 @@ def _build_totp(
     ).checked()
 
 
-def _describe_key(key: Key) -> dict[str, Any]:
+def _describe_key(key: StoredTOTPKey) -> dict[str, Any]:
     """Return a key's settings, without its secret."""
     return {
         "issuer": key.issuer,

@@ -15,7 +15,7 @@ from strongroom_node.engines.transit import (
     wrapping,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.rotation import rotate_due
+from strongroom_node.engines.transit.rotation import rotate_due_keys
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -36,7 +36,7 @@ ENGINE = EngineType(
         *certificates.PATHS,
         *tools.PATHS,
     ),
-    periodic=rotate_due,
+    periodic=rotate_due_keys,
     help="Keys stay in the engine: callers send what is to be encrypted, decrypted, signed or verified. Keys have "
     "versions; rotating adds one, and older ones still decrypt until they are forbidden or trimmed.",
 )

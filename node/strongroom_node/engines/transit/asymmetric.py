@@ -12,11 +12,11 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
-from strongroom_node.engines.transit.derivation import derive
-from strongroom_node.engines.transit.key_types import KINDS, Family
-from strongroom_node.engines.transit.material import CONTEXT_MISSING, KeyVersion, Random, Stored
-from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, Signing
+from strongroom_node.engines.transit.derivation import derive_key_bytes
+from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
+from strongroom_node.engines.transit.material import CONTEXT_MISSING, KeyVersion, Random, VersionRecord
+from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -24,8 +24,8 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 SEED_BYTES: Final = 32
 
-Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 PADDING_SCHEMES: Final = ("oaep", "pkcs1v15")
 _OAEP: Final = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
@@ -33,33 +33,33 @@ _NO_PRIVATE_TO_SIGN: Final = "requested version for signing does not contain a p
 _NO_PRIVATE_TO_DECRYPT: Final = "cannot decrypt ciphertext, key version does not have a private counterpart"
 
 
-def load_private(der: bytes) -> Private:
+def load_private_key(der: bytes) -> PrivateKey:
     """Load a trusted private key without validating it."""
-    return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
+    return cast("PrivateKey", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
-def load_public(der: bytes) -> Public:
+def load_public_key(der: bytes) -> PublicKey:
     """Load a trusted public key."""
-    return cast("Public", serialization.load_der_public_key(der))
+    return cast("PublicKey", serialization.load_der_public_key(der))
 
 
-def public_der(key: Public) -> bytes:
+def encode_public_der(key: PublicKey) -> bytes:
     """Encode a public key for storage, as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
-def private_der(key: Private) -> bytes:
+def encode_private_der(key: PrivateKey) -> bytes:
     """Encode an RSA or ECDSA private key for storage, as PKCS#8 DER."""
     return key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
-def public_text(stored: Stored) -> str:
+def format_public_key(stored: VersionRecord) -> str:
     """Format a version's public key for a response: PEM, base64 of the 32 bytes for Ed25519, or "" if it has none."""
     if not stored.public:
         return ""
-    if KINDS[stored.type].family is Family.ED25519:
+    if KEY_TYPES[stored.type].family is KeyFamily.ED25519:
         return encode_base64(stored.public[-SEED_BYTES:])  # RFC 8410: the prefix only identifies the algorithm
     return encode_pem("PUBLIC KEY", stored.public) + "\n"
 
@@ -69,23 +69,23 @@ class SigningVersion(KeyVersion, ABC):
 
     __slots__ = ("_private", "_public")
 
-    def __init__(self, stored: Stored) -> None:
+    def __init__(self, stored: VersionRecord) -> None:
         super().__init__(stored)
-        self._private: Private | None = None
-        self._public: Public | None = None
+        self._private: PrivateKey | None = None
+        self._public: PublicKey | None = None
 
     @property
     def has_private(self) -> bool:
         """Return whether the version has a private key."""
         return bool(self.stored.secret)
 
-    def public(self) -> Public:
+    def get_public_key(self) -> PublicKey:
         """Return the public key. A derived Ed25519 key has none."""
         if self._public is None:
-            self._public = load_public(self.stored.public)
+            self._public = load_public_key(self.stored.public)
         return self._public
 
-    def private(self, missing: str = _NO_PRIVATE_TO_SIGN) -> Private:
+    def require_private_key(self, missing: str = _NO_PRIVATE_TO_SIGN) -> PrivateKey:
         """Return the private key. Raise BadRequest with the message `missing` if the version has none."""
         if self._private is None:
             if not self.has_private:
@@ -93,21 +93,21 @@ class SigningVersion(KeyVersion, ABC):
             self._private = self._load()
         return self._private
 
-    def _load(self) -> Private:
-        return load_private(self.stored.secret)
+    def _load(self) -> PrivateKey:
+        return load_private_key(self.stored.secret)
 
-    def for_context(self, key: Key, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- used by subclasses
+    def for_context(self, key: TransitKey, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- used by subclasses
         """Return the version that signs for a context: this one, unless the key is derived. Raises BadRequest."""
         if key.derived:
             raise BadRequest(f"key derivation not supported for keys of type {key.type}")
         return self
 
     @abstractmethod
-    def sign(self, data: bytes, how: Signing) -> bytes:
+    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
         """Sign the data. Raise BadRequest if the options do not apply to the key type."""
 
     @abstractmethod
-    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
+    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
         """Return whether the signature is valid. Raise BadRequest if it is malformed."""
 
 
@@ -123,9 +123,9 @@ class RSAVersion(SigningVersion):
             raise BadRequest(f"unknown padding scheme: {scheme[:32]}; use oaep or pkcs1v15")
         return self if scheme == "oaep" else _PKCS1v15Version(self)
 
-    def seal(
+    def encrypt(
         self,
-        key: Key,
+        key: TransitKey,
         plaintext: bytes,
         context: bytes,  # noqa: ARG002
         associated: bytes,
@@ -134,36 +134,36 @@ class RSAVersion(SigningVersion):
         """Encrypt a message. Raise BadRequest if it is too long for the key size."""
         _reject_associated_data(key, associated)
         try:
-            return cast("rsa.RSAPublicKey", self.public()).encrypt(plaintext, self._encryption_padding)
+            return cast("rsa.RSAPublicKey", self.get_public_key()).encrypt(plaintext, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA encrypt the plaintext: message too long for RSA key size") from None
 
-    def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
         """Decrypt a ciphertext, in up to 3 ms. The error does not reveal why a ciphertext is invalid."""
         _reject_associated_data(key, associated)
-        private = cast("rsa.RSAPrivateKey", self.private(_NO_PRIVATE_TO_DECRYPT))
+        private = cast("rsa.RSAPrivateKey", self.require_private_key(_NO_PRIVATE_TO_DECRYPT))
         try:
             return private.decrypt(blob, self._encryption_padding)
         except ValueError:
             raise BadRequest("failed to RSA decrypt the ciphertext: decryption error") from None
 
-    def sign(self, data: bytes, how: Signing) -> bytes:
+    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
         """Sign the data, in up to 3 ms."""
-        private = cast("rsa.RSAPrivateKey", self.private())
+        private = cast("rsa.RSAPrivateKey", self.require_private_key())
         try:
             return private.sign(
-                how.digest(data), self._select_signature_padding(how, is_new=True), _select_prehash(how)
+                how.compute_digest(data), self._select_signature_padding(how, is_new=True), _select_prehash(how)
             )
         except ValueError:
             raise BadRequest(_describe_input_error(how)) from None
 
-    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
+    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
         """Return whether the RSA signature is valid."""
-        public = cast("rsa.RSAPublicKey", self.public())
+        public = cast("rsa.RSAPublicKey", self.get_public_key())
         try:
             public.verify(
                 signature,
-                how.digest(data),
+                how.compute_digest(data),
                 self._select_signature_padding(how, is_new=False),
                 _select_prehash(how),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
             )
@@ -173,7 +173,7 @@ class RSAVersion(SigningVersion):
             raise BadRequest(_describe_input_error(how)) from None
         return True
 
-    def _select_signature_padding(self, how: Signing, *, is_new: bool) -> padding.AsymmetricPadding:
+    def _select_signature_padding(self, how: SignatureOptions, *, is_new: bool) -> padding.AsymmetricPadding:
         if how.scheme == "pkcs1v15":
             return padding.PKCS1v15()
         if how.scheme != "pss":
@@ -201,27 +201,27 @@ class _PKCS1v15Version(RSAVersion):
         super().__init__(oaep.stored)
         self._oaep = oaep
 
-    def _load(self) -> Private:
-        return self._oaep.private()
+    def _load(self) -> PrivateKey:
+        return self._oaep.require_private_key()
 
-    def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:
         """Decrypt, trying OAEP first.
 
         Earlier releases ignored `padding_scheme` and encrypted with OAEP. Implicit rejection would turn those
         ciphertexts into garbage without an error.
         """
         try:
-            return self._oaep.open(key, blob, context, associated)
+            return self._oaep.decrypt(key, blob, context, associated)
         except BadRequest:
-            return super().open(key, blob, context, associated)
+            return super().decrypt(key, blob, context, associated)
 
 
-def _reject_associated_data(key: Key, associated: bytes) -> None:
+def _reject_associated_data(key: TransitKey, associated: bytes) -> None:
     if associated:
         raise BadRequest(f"'associated_data' provided for non-AEAD cipher suite {key.type}")
 
 
-def _select_prehash(how: Signing) -> utils.Prehashed | utils.NoDigestInfo:
+def _select_prehash(how: SignatureOptions) -> utils.Prehashed | utils.NoDigestInfo:
     if how.hash is not None:
         return utils.Prehashed(how.hash)
     if not how.prehashed:
@@ -229,7 +229,7 @@ def _select_prehash(how: Signing) -> utils.Prehashed | utils.NoDigestInfo:
     return utils.NoDigestInfo()
 
 
-def _describe_input_error(how: Signing) -> str:
+def _describe_input_error(how: SignatureOptions) -> str:
     if how.hash is None:
         return "message too long for RSA key size"
     return f"prehashed input must have the {how.hash.digest_size} bytes of its hash"
@@ -240,9 +240,9 @@ class ECDSAVersion(SigningVersion):
 
     __slots__ = ()
 
-    def sign(self, data: bytes, how: Signing) -> bytes:
+    def sign(self, data: bytes, how: SignatureOptions) -> bytes:
         """Sign the data with ECDSA."""
-        private = cast("ec.EllipticCurvePrivateKey", self.private())
+        private = cast("ec.EllipticCurvePrivateKey", self.require_private_key())
         digest, algorithm = self._prepare_digest(data, how)
         signature = private.sign(digest, algorithm)
         if not how.is_jws:
@@ -250,9 +250,9 @@ class ECDSAVersion(SigningVersion):
         r, s = utils.decode_dss_signature(signature)
         return r.to_bytes(self._size, "big") + s.to_bytes(self._size, "big")
 
-    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:
+    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:
         """Return whether the ECDSA signature is valid."""
-        public = cast("ec.EllipticCurvePublicKey", self.public())
+        public = cast("ec.EllipticCurvePublicKey", self.get_public_key())
         digest, algorithm = self._prepare_digest(data, how)
         if how.is_jws:
             if len(signature) != 2 * self._size:
@@ -270,9 +270,9 @@ class ECDSAVersion(SigningVersion):
             return False
         return True
 
-    def agree(self, peer: ec.EllipticCurvePublicKey) -> bytes:
+    def compute_shared_secret(self, peer: ec.EllipticCurvePublicKey) -> bytes:
         """Compute the ECDH shared secret with a peer's key on the same curve. Raises BadRequest."""
-        private = cast("ec.EllipticCurvePrivateKey", self.private())
+        private = cast("ec.EllipticCurvePrivateKey", self.require_private_key())
         try:
             return private.exchange(ec.ECDH(), peer)
         except ValueError:
@@ -284,7 +284,7 @@ class ECDSAVersion(SigningVersion):
         curve = self.kind.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
 
-    def _prepare_digest(self, data: bytes, how: Signing) -> tuple[bytes, ec.ECDSA]:
+    def _prepare_digest(self, data: bytes, how: SignatureOptions) -> tuple[bytes, ec.ECDSA]:
         """Truncate the digest to its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
 
         A prehashed input can differ in length from the named hash, so the digest is padded to a length that the library
@@ -293,7 +293,7 @@ class ECDSAVersion(SigningVersion):
         if how.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
         algorithm = _BY_SIZE[self._size]
-        digest = how.digest(data)
+        digest = how.compute_digest(data)
         if self._size < _P521_BYTES:
             digest = digest[: self._size]
         elif len(digest) > algorithm.digest_size:
@@ -314,33 +314,33 @@ class Ed25519Version(SigningVersion):
 
     __slots__ = ()
 
-    def _load(self) -> Private:
+    def _load(self) -> PrivateKey:
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
 
-    def for_context(self, key: Key, context: bytes) -> "Ed25519Version":
+    def for_context(self, key: TransitKey, context: bytes) -> "Ed25519Version":
         """Return the key derived for a context, or this version if the key does not use derivation."""
         if not key.derived:
             return self
         if not context:
             raise BadRequest(CONTEXT_MISSING)
-        seed = derive(key.kdf, self.stored.secret, context, SEED_BYTES)
-        return Ed25519Version(ed25519_stored(ed25519.Ed25519PrivateKey.from_private_bytes(seed)))
+        seed = derive_key_bytes(key.kdf, self.stored.secret, context, SEED_BYTES)
+        return Ed25519Version(build_ed25519_record(ed25519.Ed25519PrivateKey.from_private_bytes(seed)))
 
-    def sign(self, data: bytes, how: Signing) -> bytes:  # noqa: ARG002  -- the hash is fixed
+    def sign(self, data: bytes, how: SignatureOptions) -> bytes:  # noqa: ARG002  -- the hash is fixed
         """Sign the data directly, ignoring the requested hash algorithm."""
-        return cast("ed25519.Ed25519PrivateKey", self.private()).sign(data)
+        return cast("ed25519.Ed25519PrivateKey", self.require_private_key()).sign(data)
 
-    def verify(self, data: bytes, signature: bytes, how: Signing) -> bool:  # noqa: ARG002  -- the hash is fixed
+    def verify(self, data: bytes, signature: bytes, how: SignatureOptions) -> bool:  # noqa: ARG002  -- the hash is fixed
         """Return whether the Ed25519 signature is valid."""
         try:
-            cast("ed25519.Ed25519PublicKey", self.public()).verify(signature, data)
+            cast("ed25519.Ed25519PublicKey", self.get_public_key()).verify(signature, data)
         except InvalidSignature:
             return False
         return True
 
 
-def ed25519_stored(private: ed25519.Ed25519PrivateKey, mac: bytes = b"") -> Stored:
+def build_ed25519_record(private: ed25519.Ed25519PrivateKey, mac: bytes = b"") -> VersionRecord:
     """Build the version record for an Ed25519 key."""
     public = private.public_key()
     secret = private.private_bytes_raw() + public.public_bytes_raw()
-    return Stored(type="ed25519", secret=secret, public=public_der(public), mac=mac)
+    return VersionRecord(type="ed25519", secret=secret, public=encode_public_der(public), mac=mac)

@@ -5,9 +5,15 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.transit import gojson, responses
-from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_version, tx_stored
-from strongroom_node.engines.transit.record import Key, Stamp
-from strongroom_node.engines.transit.wire_format import decoded
+from strongroom_node.engines.transit.engine import (
+    KEYS,
+    TransitEngine,
+    generate_key_id,
+    load_version_record,
+    put_version,
+)
+from strongroom_node.engines.transit.record import BackupStamp, TransitKey
+from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
@@ -32,11 +38,11 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
             raise BadRequest("exporting is disallowed on the policy")
         if not before.plaintext_backup:
             raise BadRequest("plaintext backup is disallowed on the policy")
-        key = msgspec.structs.replace(before, backed_up=Stamp(engine.now(), before.latest))
+        key = msgspec.structs.replace(before, backed_up=BackupStamp(engine.now(), before.latest_version))
         KEYS.put(tx, name, before, key)
-        stored = [tx_stored(tx, key, number) for number in range(key.first, key.latest + 1)]
+        stored = [load_version_record(tx, key, number) for number in range(key.first_version, key.latest_version + 1)]
     await tx.commit()
-    text = await engine.system.run_blocking(gojson.write, name, key, stored)
+    text = await engine.system.run_blocking(gojson.encode_backup, name, key, stored)
     return Response(data={"backup": encode_base64(text)})
 
 
@@ -44,13 +50,15 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     """Restore a key from a backup. An existing key is replaced only with `force`."""
     if not (text := request.get("backup", "")):
         raise BadRequest("'backup' must be supplied")
-    name, key, stored = await engine.system.run_blocking(gojson.read, decoded(text, "'backup' is not valid: "))
+    name, key, stored = await engine.system.run_blocking(
+        gojson.decode_backup, decode_base64_field(text, "'backup' is not valid: ")
+    )
     if "name" in request.fields:
         name = request.fields["name"]
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no name that a key can have")
-    changes: dict[str, Any] = {"id": new_id(), "restored": Stamp(engine.now(), key.latest)}
-    made: Key = msgspec.structs.replace(key, **changes)
+    changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
+    made: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is not None:
@@ -58,7 +66,7 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
                 raise BadRequest(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
         KEYS.put(tx, name, None, made)
-        for number, one in enumerate(stored, made.first):
+        for number, one in enumerate(stored, made.first_version):
             put_version(tx, made, number, one)
     await tx.commit()
     return None

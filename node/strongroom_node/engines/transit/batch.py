@@ -21,16 +21,16 @@ SLICE_ITEMS: Final = 16
 """Occupies a pool thread for up to 50 ms before other jobs can run."""
 SLICE_ITEMS_LARGE: Final = 128
 """Slice size for fast operations that run on a thread only because the request is large."""
-TURN_SECONDS: Final = 0.001
+YIELD_INTERVAL_SECONDS: Final = 0.001
 """How long a batch runs on the event loop before it yields to other requests."""
 
-_REFUSED_STATUS: Final = 400
+_FAILURE_STATUS: Final = 400
 _STATUSES: Final = range(200, 500)
 """Statuses that a caller may choose. A 5xx would wrongly report a server failure, and clients would retry."""
 _BODILESS: Final = frozenset({204, 205, 304})
 
 
-class Item(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+class BatchItem(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """One item of a batch. `reference` is the caller's label for the item and is echoed in its result."""
 
     reference: str | None = None
@@ -43,7 +43,7 @@ class Item(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 Result = dict[str, Any]
 Job = Callable[[], Result]
 T = TypeVar("T")
-One = TypeVar("One", bound=Item)
+ItemT = TypeVar("ItemT", bound=BatchItem)
 P = TypeVar("P")
 
 BATCH_FIELDS: Final[dict[str, Field]] = {
@@ -61,7 +61,7 @@ def is_batch(request: Request) -> bool:
     return "batch_input" in request.fields
 
 
-def read_items(request: Request, kind: type[T]) -> list[T]:
+def parse_items(request: Request, kind: type[T]) -> list[T]:
     """Parse the items of a batch as `kind`. Raises BadRequest."""
     given = request.fields["batch_input"]
     if not isinstance(given, list):
@@ -80,7 +80,7 @@ def read_items(request: Request, kind: type[T]) -> list[T]:
         raise BadRequest(f"failed to parse batch input: {error}") from error
 
 
-def inherit_fields(request: Request, items: list[One], *names: str) -> list[One]:
+def inherit_fields(request: Request, items: list[ItemT], *names: str) -> list[ItemT]:
     """Apply the named fields of the request to the items that do not set them."""
     defaults = {name: request.fields[name] for name in names if request.fields.get(name)}
     if not defaults:
@@ -101,19 +101,19 @@ def check_contexts(contexts: Sequence[str | None]) -> None:
         raise BadRequest("context should be set either in all the request blocks or in none")
 
 
-async def run_one(engine: TransitEngine, request: Request, job: Job, *, is_slow: bool) -> Result:
+async def run_single(engine: TransitEngine, request: Request, job: Job, *, is_slow: bool) -> Result:
     """Run one job, off the event loop if it is slow or the request is large. The job's errors propagate."""
     if is_slow or len(request.body) > INLINE_BYTES_MAX:
         return await engine.system.run_blocking(job)
     return job()
 
 
-async def run_many(
+async def run_batch(
     engine: TransitEngine,
     request: Request,
-    items: Sequence[One],
-    prepare: Callable[[One], P],
-    work: Callable[[One, P], Result],
+    items: Sequence[ItemT],
+    prepare: Callable[[ItemT], P],
+    work: Callable[[ItemT, P], Result],
     tell: Callable[[str], Result],
     *,
     is_slow: bool,
@@ -125,7 +125,7 @@ async def run_many(
     """
     is_off_loop = is_slow or len(request.body) > INLINE_BYTES_MAX
     size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
-    turn_ends = time.perf_counter() + TURN_SECONDS
+    turn_ends = time.perf_counter() + YIELD_INTERVAL_SECONDS
     results: list[Result] = []
     failed = 0
     for start in range(0, len(items), size):
@@ -136,14 +136,14 @@ async def run_many(
         else:
             if time.perf_counter() > turn_ends:
                 await asyncio.sleep(0)
-                turn_ends = time.perf_counter() + TURN_SECONDS
+                turn_ends = time.perf_counter() + YIELD_INTERVAL_SECONDS
             made, errors = _run_slice(part, map(prepare, part), work, tell)
         results += made
         failed += errors
     return results, failed
 
 
-def refused(told: str) -> Result:
+def build_error_result(told: str) -> Result:
     """Build the result of a failed item that has only an error message."""
     return {"error": told}
 
@@ -171,7 +171,7 @@ def _raise_if_error(found: P | RequestError) -> P:
 
 
 def _run_slice(
-    items: Sequence[One], found: Iterator[P], work: Callable[[One, P], Result], tell: Callable[[str], Result]
+    items: Sequence[ItemT], found: Iterator[P], work: Callable[[ItemT, P], Result], tell: Callable[[str], Result]
 ) -> tuple[list[Result], int]:
     results: list[Result] = []
     failed = 0
@@ -186,20 +186,20 @@ def _run_slice(
     return results, failed
 
 
-def answer(results: list[Result]) -> Response:
+def build_batch_response(results: list[Result]) -> Response:
     """Build a response with one result for each item."""
     return Response(data={"batch_results": results})
 
 
-def answer_with_status(request: Request, results: list[Result], failed: int) -> Response:
+def build_batch_response_with_status(request: Request, results: list[Result], failed: int) -> Response:
     """Build a batch response, with status 400 if any item failed.
 
     The caller may override the status for a partial failure.
     """
-    response = answer(results)
+    response = build_batch_response(results)
     if not failed:
         return response
-    response.status = _REFUSED_STATUS
+    response.status = _FAILURE_STATUS
     chosen = request.fields.get("partial_failure_response_code")
     if chosen is not None and failed < len(results):
         if chosen in _STATUSES and chosen not in _BODILESS:

@@ -8,11 +8,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import Private, Public, SigningVersion, public_der
-from strongroom_node.engines.transit.engine import KEYS, TransitEngine, put_version, tx_stored
-from strongroom_node.engines.transit.key_types import Family, Kind
-from strongroom_node.engines.transit.material import Stored
-from strongroom_node.engines.transit.record import Key
+from strongroom_node.engines.transit.asymmetric import PrivateKey, PublicKey, SigningVersion, encode_public_der
+from strongroom_node.engines.transit.engine import KEYS, TransitEngine, load_version_record, put_version
+from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
+from strongroom_node.engines.transit.material import VersionRecord
+from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.sdk.certificates import UNREADABLE, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
@@ -29,15 +29,15 @@ CHAIN_LENGTH_MAX: Final = 16
 _NO_VERSION: Final = "no such key version"
 
 
-def chain_text(chain: Iterable[bytes]) -> str:
+def format_chain(chain: Iterable[bytes]) -> str:
     """Format a chain for a response, as concatenated PEM certificates."""
     return "\n".join(encode_pem("CERTIFICATE", der) for der in chain)
 
 
-def _get_signing_key(engine: TransitEngine, request: Request) -> Key:
+def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
     """Return the request's key, which must be asymmetric and not derived. Raises BadRequest."""
     name = request.fields["name"]
-    key = engine.usable(name, f"key with provided name '{name}' not found")
+    key = engine.require_usable_key(name, f"key with provided name '{name}' not found")
     if not key.kind.signs:
         raise BadRequest(f"key type '{key.type}' does not support signing")
     if key.derived:
@@ -45,16 +45,16 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> Key:
     return key
 
 
-def _select_version(key: Key, request: Request) -> int:
-    number = int(request.get("version", key.latest))
+def _select_version(key: TransitKey, request: Request) -> int:
+    number = int(request.get("version", key.latest_version))
     if not record.is_readable(key, number):
         raise BadRequest(_NO_VERSION)
     return number
 
 
-def _select_hash(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
+def _select_hash(kind: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
     """Return the hash for signing a CSR with this key type, or None for Ed25519, which has its own."""
-    if kind.family is Family.ED25519:
+    if kind.family is KeyFamily.ED25519:
         return None
     bits = 0 if kind.curve is None else kind.curve.key_size
     if bits > 384:
@@ -62,7 +62,7 @@ def _select_hash(kind: Kind) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | 
     return hashes.SHA384() if bits > 256 else hashes.SHA256()
 
 
-def _build_csr(private: Private, kind: Kind, template: x509.CertificateSigningRequest | None) -> str:
+def _build_csr(private: PrivateKey, kind: KeyType, template: x509.CertificateSigningRequest | None) -> str:
     """Build and sign a CSR in PEM. Raise ValueError if the template's content cannot be copied."""
     builder = x509.CertificateSigningRequestBuilder(
         subject_name=x509.Name([]) if template is None else template.subject,
@@ -82,12 +82,12 @@ def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
         raise BadRequest("could not decode PEM CSR") from None
 
 
-async def sign_request(engine: TransitEngine, request: Request) -> Response | None:
+async def create_csr(engine: TransitEngine, request: Request) -> Response | None:
     """Create a CSR with the subject and extensions of the template in `csr`."""
     key = _get_signing_key(engine, request)
-    version = cast("SigningVersion", engine.version(key, _select_version(key, request)))
+    version = cast("SigningVersion", engine.get_version(key, _select_version(key, request)))
     template = _parse_template(request.get("csr", ""))
-    private = version.private()
+    private = version.require_private_key()
     try:
         text = await engine.system.run_blocking(_build_csr, private, key.kind, template)
     except UNREADABLE:
@@ -95,7 +95,7 @@ async def sign_request(engine: TransitEngine, request: Request) -> Response | No
     return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})
 
 
-def read_chain(text: str) -> list[x509.Certificate]:
+def parse_chain(text: str) -> list[x509.Certificate]:
     """Parse a PEM certificate chain that starts with the leaf. Raises BadRequest."""
     if len(text) > TEXT_BYTES_MAX:
         raise BadRequest(f"the certificate chain is larger than {TEXT_BYTES_MAX} bytes")
@@ -108,7 +108,7 @@ def read_chain(text: str) -> list[x509.Certificate]:
     return chain
 
 
-def check_chain(chain: list[x509.Certificate], stored: Stored) -> tuple[bytes, ...]:
+def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tuple[bytes, ...]:
     """Check that the leaf certifies the version's public key, and return the chain in DER. Raises BadRequest."""
     refused = "failed to persist certificate chain: "
     if _is_ca(chain[0]):
@@ -116,7 +116,7 @@ def check_chain(chain: list[x509.Certificate], stored: Stored) -> tuple[bytes, .
     if len(chain) > 1 and not _is_ca(chain[-1]):
         raise BadRequest(f"{refused}certificate in the last element is not a valid CA certificate")
     try:
-        leaf = public_der(cast("Public", load_subject_key(chain[0])))
+        leaf = encode_public_der(cast("PublicKey", load_subject_key(chain[0])))
     except UNREADABLE:
         leaf = b""
     if leaf != stored.public:
@@ -135,17 +135,17 @@ async def set_certificate(engine: TransitEngine, request: Request) -> Response |
     """Store a certificate chain with the key version that it certifies."""
     name = validate_name(request.fields["name"])
     _get_signing_key(engine, request)
-    chain = read_chain(request.get("certificate_chain", ""))
+    chain = parse_chain(request.get("certificate_chain", ""))
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
             raise BadRequest(f"key with provided name '{name}' not found")
         number = _select_version(key, request)
-        stored = tx_stored(tx, key, number)
-        kept = check_chain(chain, stored)
+        stored = load_version_record(tx, key, number)
+        kept = validate_chain(chain, stored)
         put_version(tx, key, number, msgspec.structs.replace(stored, chain=kept))
     await tx.commit()
-    return Response(data={"name": name, "type": key.type, "certificate_chain": chain_text(kept)})
+    return Response(data={"name": name, "type": key.type, "certificate_chain": format_chain(kept)})
 
 
 PATHS = (
@@ -156,7 +156,7 @@ PATHS = (
             "csr": Text("A request in PEM whose subject and extensions are taken over."),
             "version": Int("Version to sign with; the newest if not given."),
         },
-        update=sign_request,
+        update=create_csr,
         where=Where.ANY,
         answer=responses.CSR,
         help="Make a certificate signing request for a key.",

@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, TransitEngine, delete_versions, put_new_version
-from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe
+from strongroom_node.engines.transit.keys import MANAGED_KEY_FIELDS, describe_key
 from strongroom_node.engines.transit.record import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
@@ -35,7 +35,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
         if given in request.fields
     }
     if "auto_rotate_period" in request.fields:
-        changes["auto_rotate"] = record.auto_rotation(request.fields["auto_rotate_period"])
+        changes["auto_rotate"] = record.validate_rotation_period(request.fields["auto_rotate_period"])
     is_forced = changes.get("min_decryption") == 0
     if is_forced:
         changes["min_decryption"] = 1
@@ -43,11 +43,11 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
         before = KEYS.get(tx, name)
         if before is None:
             raise BadRequest(f"no existing key named {name} could be found")
-        after = record.configured(before, changes)
+        after = record.apply_settings(before, changes)
         if after != before:
             KEYS.put(tx, name, before, after)
     await tx.commit()
-    response = Response(data=describe(engine, name, after))
+    response = Response(data=describe_key(engine, name, after))
     if is_forced:
         response.warn(_FIRST_IS_ONE)
     return response
@@ -56,17 +56,17 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
 async def rotate(engine: TransitEngine, request: Request) -> Response | None:
     """Add a key version, which becomes the default for encryption and signing."""
     name = validate_name(request.fields["name"])
-    key = engine.usable(name, "key not found")
-    record.rotated(key, engine.now())
-    stored = await engine.generate(key.kind, key.key_size)
+    key = engine.require_usable_key(name, "key not found")
+    record.rotate_key(key, engine.now())
+    stored = await engine.generate_material(key.kind, key.key_size)
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id:
             raise BadRequest("key not found")
-        after = record.rotated(record.check_usable(before), engine.now())
+        after = record.rotate_key(record.check_usable(before), engine.now())
         put_new_version(tx, name, before, after, stored)
     await tx.commit()
-    return Response(data=describe(engine, name, after))
+    return Response(data=describe_key(engine, name, after))
 
 
 async def trim(engine: TransitEngine, request: Request) -> Response | None:
@@ -79,17 +79,17 @@ async def trim(engine: TransitEngine, request: Request) -> Response | None:
         before = KEYS.get(tx, name)
         if before is None:
             raise BadRequest("invalid key name")
-        after, gone = record.trimmed(before, number)
+        after, gone = record.trim_versions(before, number)
         if after != before:
             KEYS.put(tx, name, before, after)
             delete_versions(tx, before, gone)
     await tx.commit()
-    return Response(data=describe(engine, name, after))
+    return Response(data=describe_key(engine, name, after))
 
 
 async def read_keys_config(engine: TransitEngine, _request: Request) -> Response | None:
     """Return the settings that apply to all keys of the mount."""
-    return Response(data={"disable_upsert": engine.config().disable_upsert})
+    return Response(data={"disable_upsert": engine.get_config().disable_upsert})
 
 
 async def write_keys_config(engine: TransitEngine, request: Request) -> Response | None:
@@ -100,12 +100,12 @@ async def write_keys_config(engine: TransitEngine, request: Request) -> Response
     return Response(data={"disable_upsert": config.disable_upsert})
 
 
-async def read_cache(engine: TransitEngine, _request: Request) -> Response | None:
+async def read_cache_config(engine: TransitEngine, _request: Request) -> Response | None:
     """Return the configured cache size."""
-    return Response(data={"size": engine.config().cache_size})
+    return Response(data={"size": engine.get_config().cache_size})
 
 
-async def write_cache(engine: TransitEngine, request: Request) -> Response | None:
+async def write_cache_config(engine: TransitEngine, request: Request) -> Response | None:
     """Store the cache size, only so that clients can read it back.
 
     Every cached key is validated against the store when it is used.
@@ -159,8 +159,8 @@ PATHS = (
     Path(
         "cache-config",
         fields={"size": Int("Number of keys; 0 for no limit.", default=0)},
-        read=read_cache,
-        update=write_cache,
+        read=read_cache_config,
+        update=write_cache_config,
         help="Read and set the size of the key cache.",
     ),
 )

@@ -10,30 +10,30 @@ from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     STATUS_FIELDS,
-    Item,
+    BatchItem,
     Result,
-    answer,
-    answer_with_status,
+    build_batch_response,
+    build_batch_response_with_status,
+    build_error_result,
     check_contexts,
     inherit_fields,
     is_batch,
-    read_items,
-    refused,
-    run_many,
-    run_one,
+    parse_items,
+    run_batch,
+    run_single,
 )
 from strongroom_node.engines.transit.encrypt import (
     ASSOCIATED_INVALID,
     ITEM_FIELDS,
     NOT_FOUND,
     PADDING_FIELD,
-    Target,
-    target_of,
+    EncryptionTarget,
+    resolve_target,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.material import KeyVersion
-from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.wire_format import decoded, json_base64, split
+from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.wire_format import decode_base64_field, encode_json_base64, split_versioned
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Text
@@ -45,7 +45,7 @@ TOO_OLD: Final = "ciphertext or signature version is disallowed by policy (too o
 _MISSING: Final = "missing ciphertext to decrypt"
 
 
-class Sealed(Item, frozen=True, kw_only=True, gc=False):
+class DecryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
     """One ciphertext to decrypt. `key_version` and the last two padding schemes apply to rewrapping only."""
 
     ciphertext: str = ""
@@ -57,51 +57,51 @@ class Sealed(Item, frozen=True, kw_only=True, gc=False):
     encrypt_padding_scheme: str | None = None
 
 
-class Source(msgspec.Struct, frozen=True):
+class DecryptionSource(msgspec.Struct, frozen=True):
     """The key version that produced a ciphertext, and the ciphertext's base64 body."""
 
-    key: Key
+    key: TransitKey
     version: KeyVersion
     body: str
 
-    def opened(self, context: bytes, associated: bytes, padding: str | None) -> bytes:
+    def decrypt(self, context: bytes, associated: bytes, padding: str | None) -> bytes:
         """Return the plaintext. Raises BadRequest."""
         try:
             blob = decode_base64(self.body)
         except Base64Invalid:
             raise BadRequest("invalid ciphertext: could not decode base64") from None
         version = self.version.with_padding(padding) if padding else self.version
-        return version.open(self.key, blob, context, associated)
+        return version.decrypt(self.key, blob, context, associated)
 
 
-def _get_decryption_version(engine: TransitEngine, key: Key, number: int) -> KeyVersion:
+def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int) -> KeyVersion:
     """Return a key version if it is allowed to decrypt. Raises BadRequest."""
-    if number > key.latest:
+    if number > key.latest_version:
         raise BadRequest("invalid ciphertext: version is too new")
     if not record.is_readable(key, number):
         raise BadRequest(TOO_OLD)
-    return engine.version(key, number)
+    return engine.get_version(key, number)
 
 
-def _resolve_source(find: Callable[[int], KeyVersion], key: Key, item: Sealed) -> Source:
+def _resolve_source(find: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem) -> DecryptionSource:
     """Parse a ciphertext and look up its key version with `find`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING)
     if not key.kind.encrypts:
         raise BadRequest(f"message decryption not supported for key type {key.type}")
-    number, body = split(item.ciphertext, "ciphertext")
-    return Source(key, find(number), body)
+    number, body = split_versioned(item.ciphertext, "ciphertext")
+    return DecryptionSource(key, find(number), body)
 
 
-def _decrypt_item(item: Sealed, source: Source) -> Result:
-    context = decoded(item.context) if item.context else b""
-    associated = decoded(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
-    return {"plaintext": json_base64(source.opened(context, associated, item.padding_scheme))}
+def _decrypt_item(item: DecryptItem, source: DecryptionSource) -> Result:
+    context = decode_base64_field(item.context) if item.context else b""
+    associated = decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b""
+    return {"plaintext": encode_json_base64(source.decrypt(context, associated, item.padding_scheme))}
 
 
-def _parse_single_item(request: Request) -> Sealed:
+def _parse_single_item(request: Request) -> DecryptItem:
     fields = request.fields
-    return Sealed(
+    return DecryptItem(
         ciphertext=fields.get("ciphertext", ""),
         context=fields.get("context"),
         associated_data=fields.get("associated_data"),
@@ -119,17 +119,17 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     item = _parse_single_item(request)
     if not item.ciphertext:
         raise BadRequest(_MISSING)
-    key = engine.usable(request.fields["name"], NOT_FOUND)
+    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     job = partial(_decrypt_item, item, _resolve_source(partial(_get_decryption_version, engine, key), key, item))
-    return Response(data=await run_one(engine, request, job, is_slow=key.kind.is_rsa))
+    return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_rsa))
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = inherit_fields(request, read_items(request, Sealed), "padding_scheme")
+    items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
     check_contexts([item.context for item in items])
-    key = engine.usable(request.fields["name"], NOT_FOUND)
+    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
-    results, failed = await run_many(
+    results, failed = await run_batch(
         engine,
         request,
         items,
@@ -138,36 +138,39 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         lambda told: {"plaintext": "", "error": told},
         is_slow=is_slow,
     )
-    return answer_with_status(request, results, failed)
+    return build_batch_response_with_status(request, results, failed)
 
 
-def _rewrap_item(item: Sealed, ends: tuple[Source, Target]) -> Result:
+def _rewrap_item(item: DecryptItem, ends: tuple[DecryptionSource, EncryptionTarget]) -> Result:
     source, target = ends
-    context, associated = decoded(item.context), decoded(item.associated_data, ASSOCIATED_INVALID)
-    plaintext = source.opened(context, associated, item.decrypt_padding_scheme)
-    return target.sealed(plaintext, context, associated, item.encrypt_padding_scheme)
+    context, associated = (
+        decode_base64_field(item.context),
+        decode_base64_field(item.associated_data, ASSOCIATED_INVALID),
+    )
+    plaintext = source.decrypt(context, associated, item.decrypt_padding_scheme)
+    return target.encrypt(plaintext, context, associated, item.encrypt_padding_scheme)
 
 
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     """Re-encrypt ciphertexts without revealing the plaintexts to the caller."""
-    items = read_items(request, Sealed) if is_batch(request) else [_parse_single_item(request)]
+    items = parse_items(request, DecryptItem) if is_batch(request) else [_parse_single_item(request)]
     items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:
         raise BadRequest(_MISSING)
     check_contexts([item.context for item in items])
-    key = engine.usable(request.fields["name"], NOT_FOUND)
+    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
 
     find = cache(partial(_get_decryption_version, engine, key))
 
-    def prepare(item: Sealed) -> tuple[Source, Target]:
-        return _resolve_source(find, key, item), target_of(engine, key, item.key_version)
+    def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:
+        return _resolve_source(find, key, item), resolve_target(engine, key, item.key_version)
 
     if not is_batch(request):
         job = partial(_rewrap_item, items[0], prepare(items[0]))
-        return Response(data=await run_one(engine, request, job, is_slow=is_slow))
-    results, _ = await run_many(engine, request, items, prepare, _rewrap_item, refused, is_slow=is_slow)
-    return answer(results)
+        return Response(data=await run_single(engine, request, job, is_slow=is_slow))
+    results, _ = await run_batch(engine, request, items, prepare, _rewrap_item, build_error_result, is_slow=is_slow)
+    return build_batch_response(results)
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -18,7 +18,7 @@ _SHA256: Final = hashes.SHA256()
 _COUNTER_END: Final = (8 * COUNTER_BYTES).to_bytes(4, "big")
 
 
-def derive(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
+def derive_key_bytes(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
     """Derive `size` bytes for a context, with unsalted HKDF (RFC 5869) or one block of the legacy counter KDF.
 
     The counter KDF is Vault's variant of NIST SP 800-108 with HMAC-SHA256: the counter starts at 0, and there is no
@@ -26,10 +26,10 @@ def derive(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:
     """
     if kdf == HKDF:
         return hkdf.HKDF(_SHA256, size, None, context).derive(secret)
-    return mac_sha256(secret, b"\x00\x00\x00\x00" + context + _COUNTER_END)[:size]
+    return compute_hmac_sha256(secret, b"\x00\x00\x00\x00" + context + _COUNTER_END)[:size]
 
 
-def convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, size: int) -> bytes:
+def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, size: int) -> bytes:
     """Derive the nonce for a plaintext from a context's nonce key.
 
     The nonce must also depend on the associated data. Otherwise one nonce would authenticate the same plaintext with
@@ -37,11 +37,11 @@ def convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, size: i
     associated data the nonce equals Vault's. Decryption is compatible either way, because the nonce is part of the
     ciphertext.
     """
-    found = mac_sha256(secret, plaintext)
-    return (mac_sha256(secret, found + associated) if associated else found)[:size]
+    found = compute_hmac_sha256(secret, plaintext)
+    return (compute_hmac_sha256(secret, found + associated) if associated else found)[:size]
 
 
-def mac_sha256(key: bytes, data: bytes) -> bytes:
+def compute_hmac_sha256(key: bytes, data: bytes) -> bytes:
     """Compute HMAC-SHA256."""
     made = HMAC(key, _SHA256)
     made.update(data)

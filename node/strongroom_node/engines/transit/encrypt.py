@@ -11,23 +11,23 @@ from strongroom_node.engines.transit.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     STATUS_FIELDS,
-    Item,
+    BatchItem,
     Result,
-    answer_with_status,
+    build_batch_response_with_status,
+    build_error_result,
     check_contexts,
     inherit_fields,
     is_batch,
-    read_items,
-    refused,
-    run_many,
-    run_one,
+    parse_items,
+    run_batch,
+    run_single,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.key_types import KIND_DEFAULT, KINDS, Family, Kind
-from strongroom_node.engines.transit.keys import Wishes, make_key
+from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
+from strongroom_node.engines.transit.keys import KeySettings, get_or_create_key
 from strongroom_node.engines.transit.material import KeyVersion, Random
-from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.wire_format import decoded, json_prefix, json_text
+from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.wire_format import build_json_prefix, decode_base64_field, encode_json_string
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
@@ -42,7 +42,7 @@ _DATA_KEY_BITS: Final = frozenset({128, 256, 512})
 ASSOCIATED_INVALID: Final = "unable to get associated_data: "
 
 
-class Plain(Item, frozen=True, kw_only=True, gc=False):
+class EncryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
     """One plaintext to encrypt, as the caller sends it."""
 
     plaintext: str
@@ -52,34 +52,36 @@ class Plain(Item, frozen=True, kw_only=True, gc=False):
     padding_scheme: str | None = None
 
 
-class Target(msgspec.Struct, frozen=True):
+class EncryptionTarget(msgspec.Struct, frozen=True):
     """The key version that a request encrypts with, its ciphertext prefix, and the source of nonces."""
 
-    key: Key
+    key: TransitKey
     version: KeyVersion
     number: int
     prefix: bytes
     random: Random
 
-    def sealed(self, plaintext: bytes, context: bytes, associated: bytes, padding: str | None) -> Result:
+    def encrypt(self, plaintext: bytes, context: bytes, associated: bytes, padding: str | None) -> Result:
         """Encrypt a plaintext. Raises BadRequest for a key that cannot encrypt."""
         version = self.version.with_padding(padding) if padding else self.version
-        blob = version.seal(self.key, plaintext, context, associated, self.random)
-        return {"ciphertext": json_text(self.prefix, blob), "key_version": self.number}
+        blob = version.encrypt(self.key, plaintext, context, associated, self.random)
+        return {"ciphertext": encode_json_string(self.prefix, blob), "key_version": self.number}
 
 
-def target_of(engine: TransitEngine, key: Key, asked: int, random: Random = random_bytes) -> Target:
+def resolve_target(
+    engine: TransitEngine, key: TransitKey, asked: int, random: Random = random_bytes
+) -> EncryptionTarget:
     """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
-    number = record.version_to_encrypt(key, asked)
-    return Target(key, engine.version(key, number), number, json_prefix(number), random)
+    number = record.select_encryption_version(key, asked)
+    return EncryptionTarget(key, engine.get_version(key, number), number, build_json_prefix(number), random)
 
 
-def encrypted(item: Plain, target: Target) -> Result:
+def encrypt_item(item: EncryptItem, target: EncryptionTarget) -> Result:
     """Encrypt one item and return its result. Raises BadRequest."""
-    return target.sealed(
-        decoded(item.plaintext),
-        decoded(item.context) if item.context else b"",
-        decoded(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b"",
+    return target.encrypt(
+        decode_base64_field(item.plaintext),
+        decode_base64_field(item.context) if item.context else b"",
+        decode_base64_field(item.associated_data, ASSOCIATED_INVALID) if item.associated_data else b"",
         item.padding_scheme,
     )
 
@@ -91,76 +93,76 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     fields = request.fields
     if "plaintext" not in fields:
         raise BadRequest("missing plaintext to encrypt")
-    item = Plain(
+    item = EncryptItem(
         plaintext=fields["plaintext"],
         context=fields.get("context"),
         associated_data=fields.get("associated_data"),
         key_version=fields.get("key_version", 0),
         padding_scheme=fields.get("padding_scheme"),
     )
-    key = engine.key(fields["name"])
+    key = engine.get_key(fields["name"])
     if key is None:
-        decoded(item.plaintext)  # validate first, so that a failed request leaves no new key behind
+        decode_base64_field(item.plaintext)  # validate first, so that a failed request leaves no new key behind
         key = await _upsert_key(engine, request, has_context=bool(item.context))
-    target = target_of(engine, record.check_usable(key), item.key_version)
-    return Response(data=await run_one(engine, request, partial(encrypted, item, target), is_slow=False))
+    target = resolve_target(engine, record.check_usable(key), item.key_version)
+    return Response(data=await run_single(engine, request, partial(encrypt_item, item, target), is_slow=False))
 
 
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = inherit_fields(request, read_items(request, Plain), "padding_scheme")
+    items = inherit_fields(request, parse_items(request, EncryptItem), "padding_scheme")
     check_contexts([item.context for item in items])
-    key = engine.key(request.fields["name"])
+    key = engine.get_key(request.fields["name"])
     if key is None:
         key = await _upsert_key(engine, request, has_context=bool(items[0].context))
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
-    find = cache(partial(target_of, engine, record.check_usable(key), random=random))
-    results, failed = await run_many(
-        engine, request, items, lambda item: find(item.key_version), encrypted, refused, is_slow=False
+    find = cache(partial(resolve_target, engine, record.check_usable(key), random=random))
+    results, failed = await run_batch(
+        engine, request, items, lambda item: find(item.key_version), encrypt_item, build_error_result, is_slow=False
     )
-    return answer_with_status(request, results, failed)
+    return build_batch_response_with_status(request, results, failed)
 
 
-async def _upsert_key(engine: TransitEngine, request: Request, *, has_context: bool) -> Key:
+async def _upsert_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:
     """Create the missing key. Raise BadRequest if upsert is not allowed, or NotActive on a standby."""
-    if engine.config().disable_upsert:
+    if engine.get_config().disable_upsert:
         raise BadRequest(NOT_FOUND)
-    kind = _parse_upsert_kind(request.get("type", KIND_DEFAULT))
+    kind = _parse_upsert_type(request.get("type", KEY_TYPE_DEFAULT))
     convergent = bool(request.get("convergent_encryption", False))
     if convergent and not has_context:
         raise BadRequest("convergent encryption requires derivation to be enabled, so context is required")
-    wishes = Wishes(kind, derived=has_context, convergent=convergent)
-    return await make_key(engine, validate_name(request.fields["name"]), wishes)
+    wishes = KeySettings(kind, derived=has_context, convergent=convergent)
+    return await get_or_create_key(engine, validate_name(request.fields["name"]), wishes)
 
 
-def _parse_upsert_kind(name: str) -> Kind:
-    kind = KINDS.get(name)
+def _parse_upsert_type(name: str) -> KeyType:
+    kind = KEY_TYPES.get(name)
     if kind is None:
         raise BadRequest(f"unknown key type {name[:32]}")
-    if kind.family is not Family.AEAD:
+    if kind.family is not KeyFamily.AEAD:
         raise BadRequest(f"key type {name} not supported for this operation")
     return kind
 
 
-def exists(engine: TransitEngine, request: Request) -> bool:
+def key_exists(engine: TransitEngine, request: Request) -> bool:
     """Return whether the key exists, which decides whether encrypting is an update or a create operation."""
-    return engine.key(request.fields["name"]) is not None
+    return engine.get_key(request.fields["name"]) is not None
 
 
-async def data_key(engine: TransitEngine, request: Request) -> Response | None:
+async def generate_data_key(engine: TransitEngine, request: Request) -> Response | None:
     """Generate a data key and return it encrypted, and also in plaintext if the URL requests that."""
     form = request.fields["plaintext"]
     if form not in {"plaintext", "wrapped"}:
         raise BadRequest("Invalid path, must be 'plaintext' or 'wrapped'")
-    context = decoded(request.get("context"), "failed to decode context: ")
-    associated = decoded(request.get("associated_data"), ASSOCIATED_INVALID)
+    context = decode_base64_field(request.get("context"), "failed to decode context: ")
+    associated = decode_base64_field(request.get("associated_data"), ASSOCIATED_INVALID)
     bits = int(request.get("bits", 256))
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")
-    key = engine.usable(request.fields["name"], NOT_FOUND)
-    target = target_of(engine, key, int(request.get("key_version", 0)))
+    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    target = resolve_target(engine, key, int(request.get("key_version", 0)))
     made = random_bytes(bits // 8)
-    data = target.sealed(made, context, associated, request.fields.get("padding_scheme"))
+    data = target.encrypt(made, context, associated, request.fields.get("padding_scheme"))
     if form == "plaintext":
         data["plaintext"] = encode_base64(made)
     return Response(data=data)
@@ -188,13 +190,13 @@ PATHS = (
             "associated_data": _ASSOCIATED_FIELD,
             "padding_scheme": PADDING_FIELD,
             "iv": Ignored("AES-CBC keys are not supported, and no other key type takes an IV."),
-            "type": Text("Type of the key if it is made by this request.", default=KIND_DEFAULT),
+            "type": Text("Type of the key if it is made by this request.", default=KEY_TYPE_DEFAULT),
             "convergent_encryption": Bool("Whether a key made by this request encrypts the same to the same."),
         },
         update=encrypt,
-        exists=exists,
+        exists=key_exists,
         where=Where.ANY,
-        writes=lambda engine, names: engine.key(names["name"]) is None,
+        writes=lambda engine, names: engine.get_key(names["name"]) is None,
         answer=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
     ),
@@ -211,7 +213,7 @@ PATHS = (
             "padding_scheme": PADDING_FIELD,
             "bits": Int("Bits of the data key: 128, 256 or 512.", default=256),
         },
-        update=data_key,
+        update=generate_data_key,
         where=Where.ANY,
         answer=responses.DATA_KEY,
         help="Make a data key.",

@@ -3,9 +3,9 @@
 from typing import Final
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.key_types import Family, Kind
-from strongroom_node.engines.transit.material import KeyVersion, Stored
-from strongroom_node.engines.transit.record import Config, Key
+from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
+from strongroom_node.engines.transit.material import KeyVersion, VersionRecord
+from strongroom_node.engines.transit.record import Config, TransitKey
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Records
@@ -20,20 +20,20 @@ DUE: Final = "due/"
 _ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
 
 
-def _sync_key_change(tx: Transaction, name: str, before: Key | None, after: Key | None) -> None:
+def _sync_key_change(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
     """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
-    due, will_be_due = (0 if key is None else key.due_at() for key in (before, after))
+    due, will_be_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
     if due != will_be_due:
         if due:
-            tx.delete(due_path(due, name))
+            tx.delete(build_due_path(due, name))
         if will_be_due:
-            tx.put(due_path(will_be_due, name), b"")
+            tx.put(build_due_path(will_be_due, name), b"")
     if before is not None and after is None:
-        delete_versions(tx, before, range(before.first, before.latest + 1))
+        delete_versions(tx, before, range(before.first_version, before.latest_version + 1))
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-KEYS: Final = Records("key/", Key, on_change=_sync_key_change)
+KEYS: Final = Records("key/", TransitKey, on_change=_sync_key_change)
 
 
 class TransitEngine(Engine):
@@ -43,37 +43,37 @@ class TransitEngine(Engine):
         """Return the current time in microseconds since the epoch."""
         return micros(self.system.now())
 
-    def config(self) -> Config:
+    def get_config(self) -> Config:
         """Return the mount's configuration."""
         return CONFIG.get(self.view) or Config()
 
-    def key(self, name: str) -> Key | None:
+    def get_key(self, name: str) -> TransitKey | None:
         """Return a key's record, or None if the key does not exist."""
         return KEYS.get(self.view, name)
 
-    def usable(self, name: str, missing: str) -> Key:
+    def require_usable_key(self, name: str, missing: str) -> TransitKey:
         """Return a key. Raise BadRequest if it is soft-deleted, or with the message `missing` if it does not exist."""
-        key = self.key(name)
+        key = self.get_key(name)
         if key is None:
             raise BadRequest(missing)
         return record.check_usable(key)
 
-    def version(self, key: Key, number: int) -> KeyVersion:
+    def get_version(self, key: TransitKey, number: int) -> KeyVersion:
         """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""
-        found = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.open_version)
+        found = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.load_version)
         if found is None:
             raise BadRequest("no such key version")
         return found
 
-    def stored(self, key: Key, number: int) -> Stored:
+    def read_version_record(self, key: TransitKey, number: int) -> VersionRecord:
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
         return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{number}"))
 
-    async def generate(self, kind: Kind, key_size: int = 0) -> Stored:
+    async def generate_material(self, kind: KeyType, key_size: int = 0) -> VersionRecord:
         """Generate key material, off the event loop for RSA."""
-        if kind.family is Family.RSA:
-            return await self.system.run_long(versions.generate, kind, key_size)
-        return versions.generate(kind, key_size)
+        if kind.family is KeyFamily.RSA:
+            return await self.system.run_long(versions.generate_material, kind, key_size)
+        return versions.generate_material(kind, key_size)
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""
@@ -81,45 +81,47 @@ class TransitEngine(Engine):
             pass
 
 
-def new_id() -> str:
+def generate_key_id() -> str:
     """Generate the ID of a new key, which is the storage prefix of its versions."""
     return random_base62(_ID_CHARACTERS)
 
 
-def tx_stored(tx: Transaction, key: Key, number: int) -> Stored:
+def load_version_record(tx: Transaction, key: TransitKey, number: int) -> VersionRecord:
     """Read a version's record within a transaction. Raises BadRequest."""
     return _decode_version(tx.get(f"{VERSIONS}{key.id}/{number}"))
 
 
-def _decode_version(packed: bytes | None) -> Stored:
+def _decode_version(packed: bytes | None) -> VersionRecord:
     if packed is None:
         raise BadRequest("no such key version")
     return versions.decode(packed)
 
 
-def put_version(tx: Transaction, key: Key, number: int, stored: Stored) -> None:
+def put_version(tx: Transaction, key: TransitKey, number: int, stored: VersionRecord) -> None:
     """Write the material of one version."""
     tx.put(f"{VERSIONS}{key.id}/{number}", versions.encode(stored))
 
 
-def put_new_version(tx: Transaction, name: str, before: Key | None, after: Key, stored: Stored) -> None:
+def put_new_version(
+    tx: Transaction, name: str, before: TransitKey | None, after: TransitKey, stored: VersionRecord
+) -> None:
     """Write the updated key record together with its new latest version."""
     KEYS.put(tx, name, before, after)
-    put_version(tx, after, after.latest, stored)
+    put_version(tx, after, after.latest_version, stored)
 
 
-def delete_versions(tx: Transaction, key: Key, numbers: range) -> None:
+def delete_versions(tx: Transaction, key: TransitKey, numbers: range) -> None:
     """Delete the material of the given versions."""
     for number in numbers:
         tx.delete(f"{VERSIONS}{key.id}/{number}")
 
 
-def due_path(at: int, name: str) -> str:
+def build_due_path(at: int, name: str) -> str:
     """Return the path of a key's entry in the rotation index."""
     return f"{DUE}{at:016x}/{name}"
 
 
-def parse_due(path: str) -> tuple[int, str]:
+def parse_due_path(path: str) -> tuple[int, str]:
     """Parse a path relative to `due/` into the rotation time and the key name."""
     at, _, name = path.partition("/")
     return int(at, 16), name

@@ -6,12 +6,12 @@ from typing import Final, cast
 from cryptography.hazmat.primitives import serialization
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import load_private, public_text
-from strongroom_node.engines.transit.certificates import chain_text
+from strongroom_node.engines.transit.asymmetric import format_public_key, load_private_key
+from strongroom_node.engines.transit.certificates import format_chain
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.key_types import Family
-from strongroom_node.engines.transit.material import Stored
-from strongroom_node.engines.transit.record import Key
+from strongroom_node.engines.transit.key_types import KeyFamily
+from strongroom_node.engines.transit.material import VersionRecord
+from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -24,23 +24,23 @@ _PRIVATE_TYPES: Final = frozenset({"encryption-key", "signing-key", "hmac-key"})
 _PUBLIC_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 
 
-def asked_versions(key: Key, text: str | None) -> list[int]:
+def select_versions(key: TransitKey, text: str | None) -> list[int]:
     """Return the versions that a URL selects: one number, `latest`, or by default all readable. Raises BadRequest."""
     if text is None:
-        return list(range(max(key.first, key.min_decryption), key.latest + 1))
+        return list(range(max(key.first_version, key.min_decryption), key.latest_version + 1))
     if text == "latest":
-        return [key.latest]
+        return [key.latest_version]
     if (found := _NUMBER.fullmatch(text)) is None:
         raise BadRequest("invalid key version")
     number = int(found[1])
-    if number > key.latest:
+    if number > key.latest_version:
         raise BadRequest("version does not exist or cannot be found")
     if not record.is_readable(key, number):
         raise BadRequest("version for export is below minimum decryption version")
     return [number]
 
 
-def _check_type(key: Key, wanted: str) -> None:
+def _check_type(key: TransitKey, wanted: str) -> None:
     if wanted not in _PRIVATE_TYPES | _PUBLIC_TYPES:
         raise BadRequest(f"invalid export type: {wanted[:32]}")
     if wanted in _PRIVATE_TYPES and not key.exportable:
@@ -53,15 +53,15 @@ def _check_type(key: Key, wanted: str) -> None:
         raise BadRequest(f"unknown key type {key.type} for export type {wanted}")
 
 
-def _export_version(stored: Stored, wanted: str, family: Family) -> str:
+def _export_version(stored: VersionRecord, wanted: str, family: KeyFamily) -> str:
     """Format one version for an export type. A missing private key gives an empty string."""
     if wanted == "hmac-key":
         return encode_base64(stored.mac)
     if wanted == "public-key":
-        return public_text(stored).rstrip("\n")
+        return format_public_key(stored).rstrip("\n")
     if wanted == "certificate-chain":
-        return chain_text(stored.chain)
-    if family not in {Family.RSA, Family.ECDSA}:
+        return format_chain(stored.chain)
+    if family not in {KeyFamily.RSA, KeyFamily.ECDSA}:
         return encode_base64(stored.secret)
     return _format_traditional_pem(stored.secret) if stored.secret else ""
 
@@ -69,7 +69,7 @@ def _export_version(stored: Stored, wanted: str, family: Family) -> str:
 def _format_traditional_pem(der: bytes) -> str:
     """Convert a private key to PKCS#1 or SEC 1 PEM, with the labels that OpenSSL and Go use."""
     return (
-        load_private(der)
+        load_private_key(der)
         .private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
         )
@@ -78,7 +78,7 @@ def _format_traditional_pem(der: bytes) -> str:
     )
 
 
-def _export_versions(stored: list[Stored], wanted: str, family: Family) -> list[str]:
+def _export_versions(stored: list[VersionRecord], wanted: str, family: KeyFamily) -> list[str]:
     """Format all versions. Each takes up to 200 us, so do not call this on the event loop."""
     return [_export_version(one, wanted, family) for one in stored]
 
@@ -86,12 +86,12 @@ def _export_versions(stored: list[Stored], wanted: str, family: Family) -> list[
 async def export(engine: TransitEngine, request: Request) -> Response | None:
     """Export one or all versions of a key."""
     name, wanted = request.fields["name"], request.fields["type"]
-    key = engine.key(name)
+    key = engine.get_key(name)
     if key is None:
         return None
     _check_type(record.check_usable(key), wanted)
-    numbers = asked_versions(key, cast("str | None", request.fields.get("version")))
-    stored = [engine.stored(key, number) for number in numbers]
+    numbers = select_versions(key, cast("str | None", request.fields.get("version")))
+    stored = [engine.read_version_record(key, number) for number in numbers]
     texts = await engine.system.run_blocking(_export_versions, stored, wanted, key.kind.family)
     keys = {str(number): text for number, text in zip(numbers, texts, strict=True)}
     if wanted == "certificate-chain" and not any(keys.values()):

@@ -13,23 +13,23 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from strongroom_node.engines.transit import record, versions
 from strongroom_node.engines.transit.asymmetric import (
     SEED_BYTES,
-    load_private,
-    load_public,
-    private_der,
-    public_der,
-    public_text,
+    encode_private_der,
+    encode_public_der,
+    format_public_key,
+    load_private_key,
+    load_public_key,
 )
 from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,
-    KINDS_BY_NUMBER,
-    Family,
-    Kind,
+    KEY_TYPES_BY_NUMBER,
+    KeyFamily,
+    KeyType,
 )
-from strongroom_node.engines.transit.material import Stored
-from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, Key, Stamp
-from strongroom_node.engines.transit.wrapping import check_kind
+from strongroom_node.engines.transit.material import VersionRecord
+from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, BackupStamp, TransitKey
+from strongroom_node.engines.transit.wrapping import check_key_type
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -62,22 +62,22 @@ _CONVERGENT: Final = 3
 # --- writing
 
 
-def write(name: str, key: Key, stored: list[Stored]) -> bytes:
+def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord]) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup."""
-    entries = [_encode_version(key, key.first + at, one) for at, one in enumerate(stored)]
-    readable = range(max(key.first, key.min_decryption), key.latest + 1)
+    entries = [_encode_version(key, key.first_version + at, one) for at, one in enumerate(stored)]
+    readable = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
         **({"key_size": key.key_size} if key.key_size else {}),
-        "keys": {str(number): entries[number - key.first] for number in readable},
+        "keys": {str(number): entries[number - key.first_version] for number in readable},
         "derived": key.derived,
         "kdf": _KDFS.index(key.kdf) if key.derived else 0,
         "convergent_encryption": key.convergent,
         "exportable": key.exportable,
         "min_decryption_version": key.min_decryption,
         "min_encryption_version": key.min_encryption,
-        "latest_version": key.latest,
-        "archive_version": key.latest,
+        "latest_version": key.latest_version,
+        "archive_version": key.latest_version,
         "archive_min_version": key.available,
         "min_available_version": key.available,
         "deletion_allowed": key.deletion_allowed,
@@ -98,32 +98,32 @@ def write(name: str, key: Key, stored: list[Stored]) -> bytes:
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
 
-def _encode_stamp(stamp: Stamp | None) -> dict[str, Any] | None:
+def _encode_stamp(stamp: BackupStamp | None) -> dict[str, Any] | None:
     return None if stamp is None else {"time": format_micros(stamp.time), "version": stamp.version}
 
 
-def _encode_version(key: Key, number: int, stored: Stored) -> dict[str, Any]:
-    created = key.created_at(number)
+def _encode_version(key: TransitKey, number: int, stored: VersionRecord) -> dict[str, Any]:
+    created = key.get_creation_time(number)
     entry = {
         **_NOTHING,
         "hmac_key": encode_base64(stored.mac),
         "time": format_micros(created),
         "creation_time": created // MICROSECONDS,
         "convergent_version": _CONVERGENT if key.convergent else 0,
-        "public_key": public_text(stored),
+        "public_key": format_public_key(stored),
         "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
     }
     family = key.kind.family
-    if family is Family.ECDSA:
+    if family is KeyFamily.ECDSA:
         return entry | _encode_ec_numbers(stored)
-    if family is Family.RSA:
+    if family is KeyFamily.RSA:
         return entry | _encode_rsa_numbers(stored)
     return entry | {"key": encode_base64(stored.secret) if stored.secret else None}
 
 
-def _encode_ec_numbers(stored: Stored) -> dict[str, Any]:
-    public = cast("ec.EllipticCurvePublicKey", load_public(stored.public)).public_numbers()
-    private = cast("ec.EllipticCurvePrivateKey", load_private(stored.secret)) if stored.secret else None
+def _encode_ec_numbers(stored: VersionRecord) -> dict[str, Any]:
+    public = cast("ec.EllipticCurvePublicKey", load_public_key(stored.public)).public_numbers()
+    private = cast("ec.EllipticCurvePrivateKey", load_private_key(stored.secret)) if stored.secret else None
     return {
         "ec_x": public.x,
         "ec_y": public.y,
@@ -131,11 +131,11 @@ def _encode_ec_numbers(stored: Stored) -> dict[str, Any]:
     }
 
 
-def _encode_rsa_numbers(stored: Stored) -> dict[str, Any]:
-    public = cast("rsa.RSAPublicKey", load_public(stored.public)).public_numbers()
+def _encode_rsa_numbers(stored: VersionRecord) -> dict[str, Any]:
+    public = cast("rsa.RSAPublicKey", load_public_key(stored.public)).public_numbers()
     if not stored.secret:
         return {"rsa_public_key": {"N": public.n, "E": public.e}, "public_key": ""}
-    private = cast("rsa.RSAPrivateKey", load_private(stored.secret)).private_numbers()
+    private = cast("rsa.RSAPrivateKey", load_private_key(stored.secret)).private_numbers()
     numbers = {
         "N": public.n,
         "E": public.e,
@@ -149,7 +149,7 @@ def _encode_rsa_numbers(stored: Stored) -> dict[str, Any]:
 # --- reading
 
 
-def read(text: bytes) -> tuple[str, Key, list[Stored]]:
+def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
     """Parse a backup into its name, key record (with an empty ID) and versions. Raise BadRequest if it is invalid."""
     try:
         document = json.loads(text)
@@ -162,8 +162,8 @@ def read(text: bytes) -> tuple[str, Key, list[Stored]]:
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
-def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, Key, list[Stored]]:
-    kind = KINDS_BY_NUMBER.get(_require_int(policy["type"]))
+def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
+    kind = KEY_TYPES_BY_NUMBER.get(_require_int(policy["type"]))
     if kind is None:
         raise BadRequest("the backup is of a type that is not supported")
     latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
@@ -179,7 +179,7 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     stored = [_read_version(kind, entry) for entry in entries]
     if derived and not all(one.secret for one in stored):
         raise BadRequest("the backup is of a derived key without its private half")
-    key = Key(
+    key = TransitKey(
         id="",
         type=kind.name,
         created=tuple(_read_creation_time(entry) for entry in entries),
@@ -191,8 +191,8 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         soft_deleted=_read_bool(policy, "soft_deleted"),
         imported=_read_bool(policy, "Imported"),
         allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
-        auto_rotate=record.auto_rotation(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
-        key_size=len(stored[-1].secret) if kind.family is Family.HMAC else 0,
+        auto_rotate=record.validate_rotation_period(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
+        key_size=len(stored[-1].secret) if kind.family is KeyFamily.HMAC else 0,
         backed_up=_read_stamp(policy.get("backup_info")),
     )
     minimums = {
@@ -204,7 +204,7 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     if minimums["min_decryption"] < 1:
         raise BadRequest("the backup's minimum decryption version is less than 1")
     name = policy.get("name")
-    return name if isinstance(name, str) else "", record.configured(key, minimums), stored
+    return name if isinstance(name, str) else "", record.apply_settings(key, minimums), stored
 
 
 def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: int, number: int) -> dict[str, Any]:
@@ -218,7 +218,7 @@ def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: in
 
 
 def _check_derivation(
-    policy: dict[str, Any], kind: Kind, entries: list[dict[str, Any]], *, derived: bool, convergent: bool
+    policy: dict[str, Any], kind: KeyType, entries: list[dict[str, Any]], *, derived: bool, convergent: bool
 ) -> None:
     if derived and not kind.derives:
         raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
@@ -226,7 +226,7 @@ def _check_derivation(
         raise BadRequest("the backup's key derivation function is not known")
     if not convergent:
         return
-    if not derived or kind.family is not Family.AEAD:
+    if not derived or kind.family is not KeyFamily.AEAD:
         raise BadRequest("the backup claims convergent encryption of a key that cannot have it")
     if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
         raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
@@ -234,60 +234,62 @@ def _check_derivation(
         raise BadRequest("the backup's convergent encryption is of an older version, which is not supported")
 
 
-def _read_version(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     made = _read_material(kind, entry)
-    mac = made.secret if kind.family is Family.HMAC else decode_base64(entry["hmac_key"] or "")
+    mac = made.secret if kind.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
     if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
     if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > TEXT_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
-    return Stored(type=kind.name, secret=made.secret, public=made.public, mac=mac, chain=chain)
+    return VersionRecord(type=kind.name, secret=made.secret, public=made.public, mac=mac, chain=chain)
 
 
-def _read_material(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     match kind.family:
-        case Family.ECDSA:
+        case KeyFamily.ECDSA:
             return _read_ec_key(kind, entry)
-        case Family.RSA:
+        case KeyFamily.RSA:
             return _read_rsa_key(kind, entry)
-        case Family.ED25519:
+        case KeyFamily.ED25519:
             return _read_ed25519_key(entry)
-        case Family.AEAD | Family.HMAC:
+        case KeyFamily.AEAD | KeyFamily.HMAC:
             secret = decode_base64(entry["key"])
             sizes = {kind.key_bytes} if kind.key_bytes else range(HMAC_KEY_BYTES_MIN, HMAC_KEY_BYTES_MAX + 1)
             if len(secret) not in sizes:
                 raise BadRequest("the backup has a key of the wrong length")
-            return Stored(type=kind.name, secret=secret)
+            return VersionRecord(type=kind.name, secret=secret)
 
 
-def _read_ed25519_key(entry: dict[str, Any]) -> Stored:
+def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
     if not entry["key"]:
         raw = decode_base64(entry["public_key"])
-        return Stored(type="ed25519", public=public_der(ed25519.Ed25519PublicKey.from_public_bytes(raw)))
+        return VersionRecord(type="ed25519", public=encode_public_der(ed25519.Ed25519PublicKey.from_public_bytes(raw)))
     secret = decode_base64(entry["key"])
-    made = versions.of_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES]))
+    made = versions.build_record_from_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES]))
     if made.secret != secret:
         raise BadRequest("the backup has an Ed25519 key whose halves do not belong together")
     return made
 
 
-def _read_ec_key(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if kind.curve is None:
         raise BadRequest("the backup has numbers for a key without a curve")
     numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), kind.curve)
     if entry["ec_d"] is None:
-        return Stored(type=kind.name, public=public_der(numbers.public_key()))
+        return VersionRecord(type=kind.name, public=encode_public_der(numbers.public_key()))
     private = ec.EllipticCurvePrivateNumbers(_require_int(entry["ec_d"]), numbers).private_key()
-    return Stored(type=kind.name, secret=private_der(private), public=public_der(private.public_key()))
+    return VersionRecord(
+        type=kind.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
+    )
 
 
-def _read_rsa_key(kind: Kind, entry: dict[str, Any]) -> Stored:
+def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if (numbers := entry["rsa_key"]) is None:
         half = entry["rsa_public_key"]
         public = rsa.RSAPublicNumbers(_require_int(half["E"]), _require_int(half["N"])).public_key()
-        check_kind(kind, public)
-        return Stored(type=kind.name, public=public_der(public))
+        check_key_type(kind, public)
+        return VersionRecord(type=kind.name, public=encode_public_der(public))
     d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])
     if max(number.bit_length() for number in (d, p, q)) > kind.bits:
         raise BadRequest(f"the backup has numbers that are too large for a key of type {kind.name}")
@@ -305,8 +307,10 @@ def _read_rsa_key(kind: Kind, entry: dict[str, Any]) -> Stored:
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
     private = made.private_key(unsafe_skip_rsa_key_validation=True)
-    check_kind(kind, private.public_key())
-    return Stored(type=kind.name, secret=private_der(private), public=public_der(private.public_key()))
+    check_key_type(kind, private.public_key())
+    return VersionRecord(
+        type=kind.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
+    )
 
 
 def _require_int(value: object) -> int:
@@ -340,10 +344,10 @@ def _read_time(text: str) -> int:
     return max(0, int(moment.timestamp()) * MICROSECONDS + (int(digits) if digits.isdecimal() else 0))
 
 
-def _read_stamp(value: object) -> Stamp | None:
+def _read_stamp(value: object) -> BackupStamp | None:
     if not isinstance(value, dict):
         return None
-    return Stamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
+    return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))
 
 
-__all__ = ["read", "write"]
+__all__ = ["decode_backup", "encode_backup"]

@@ -8,20 +8,27 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongroom_node.engines.transit import record, versions
 from strongroom_node.engines.transit.asymmetric import ECDSAVersion
-from strongroom_node.engines.transit.derivation import derive
-from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_new_version, put_version, tx_stored
-from strongroom_node.engines.transit.key_types import KIND_DEFAULT, KINDS, Family, Kind
-from strongroom_node.engines.transit.keys import kind_named
-from strongroom_node.engines.transit.material import Stored
-from strongroom_node.engines.transit.record import COUNTER, HKDF, Key
-from strongroom_node.engines.transit.wire_format import decoded
+from strongroom_node.engines.transit.derivation import derive_key_bytes
+from strongroom_node.engines.transit.engine import (
+    KEYS,
+    TransitEngine,
+    generate_key_id,
+    load_version_record,
+    put_new_version,
+    put_version,
+)
+from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
+from strongroom_node.engines.transit.keys import parse_key_type
+from strongroom_node.engines.transit.material import VersionRecord
+from strongroom_node.engines.transit.record import COUNTER, HKDF, TransitKey
+from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.engines.transit.wrapping import (
     PUBLIC_TEXT_BYTES_MAX,
-    oaep_hash,
-    read_material,
-    read_public,
-    unwrap,
-    wrapping_version,
+    get_wrapping_key,
+    parse_key_material,
+    parse_oaep_hash,
+    parse_public_key,
+    unwrap_key,
 )
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.errors import BadRequest
@@ -35,18 +42,18 @@ _BASE_UNKNOWN: Final = "specified base key not found"
 _NOT_IMPORTED: Final = "the import_version endpoint can only be used with an imported key"
 
 
-async def _read_imported_version(engine: TransitEngine, request: Request, kind: Kind) -> Stored:
+async def _read_imported_version(engine: TransitEngine, request: Request, kind: KeyType) -> VersionRecord:
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
-        return read_public(kind, public)
-    algorithm = oaep_hash(request.get("hash_function"))
-    blob = decoded(request.get("ciphertext"), "could not decode the ciphertext: ")
-    wrapping = wrapping_version(engine)
+        return parse_public_key(kind, public)
+    algorithm = parse_oaep_hash(request.get("hash_function"))
+    blob = decode_base64_field(request.get("ciphertext"), "could not decode the ciphertext: ")
+    wrapping = get_wrapping_key(engine)
     if wrapping is None:
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
-    stored = await engine.system.run_blocking(lambda: read_material(kind, unwrap(wrapping, blob, algorithm)))
-    if public and read_public(kind, public).public != stored.public:
+    stored = await engine.system.run_blocking(lambda: parse_key_material(kind, unwrap_key(wrapping, blob, algorithm)))
+    if public and parse_public_key(kind, public).public != stored.public:
         raise BadRequest("public_key is not that of the key in ciphertext")
     return stored
 
@@ -54,40 +61,40 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key from imported key material."""
     name = validate_name(request.fields["name"])
-    kind = kind_named(request.get("type", KIND_DEFAULT))
+    kind = parse_key_type(request.get("type", KEY_TYPE_DEFAULT))
     derived = request.get("derived", False)
     if derived and not kind.derives:
         raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
-    auto_rotate = record.auto_rotation(request.get("auto_rotate_period", 0.0))
+    auto_rotate = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
     allow_rotation = request.get("allow_rotation", False)
     if auto_rotate and not allow_rotation:
         raise BadRequest("allow_rotation must be set to true if auto-rotation is enabled")
-    if engine.key(name) is not None:
+    if engine.get_key(name) is not None:
         raise BadRequest(
             "the import path cannot be used with an existing key; use import-version to rotate an existing imported key"
         )
     stored = await _read_imported_version(engine, request, kind)
     if derived and not stored.secret:
         raise BadRequest("a derived key cannot be imported as its public half")
-    key = Key(
-        id=new_id(),
+    key = TransitKey(
+        id=generate_key_id(),
         type=kind.name,
         created=(engine.now(),),
         derived=derived,
         # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
-        kdf=COUNTER if derived and kind.family is Family.AEAD else HKDF,
+        kdf=COUNTER if derived and kind.family is KeyFamily.AEAD else HKDF,
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
         imported=True,
         allow_rotation=allow_rotation,
         auto_rotate=auto_rotate,
-        key_size=len(stored.secret) if kind.family is Family.HMAC else 0,
+        key_size=len(stored.secret) if kind.family is KeyFamily.HMAC else 0,
     )
     await _store_new_key(engine, name, key, stored)
     return None
 
 
-async def _store_new_key(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
     with engine.view.transaction() as tx:
         if KEYS.get(tx, name) is not None:
             raise BadRequest(f"a key named {name} was made meanwhile")
@@ -98,7 +105,7 @@ async def _store_new_key(engine: TransitEngine, name: str, key: Key, stored: Sto
 async def import_version(engine: TransitEngine, request: Request) -> Response | None:
     """Import a new key version, or the private key of a version that has only a public key."""
     name = validate_name(request.fields["name"])
-    key = engine.key(name)
+    key = engine.get_key(name)
     if key is None:
         raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
     if not key.imported:
@@ -113,7 +120,7 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
     return None
 
 
-async def _add_version(engine: TransitEngine, name: str, key: Key, stored: Stored) -> None:
+async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
     """Add a version to an imported key, unless the key has been replaced since it was read.
 
     A private key that matches a public-only latest version completes that version instead of adding one.
@@ -122,23 +129,25 @@ async def _add_version(engine: TransitEngine, name: str, key: Key, stored: Store
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id or not before.imported:
             raise BadRequest(_NOT_IMPORTED)
-        newest = tx_stored(tx, before, before.latest)
+        newest = load_version_record(tx, before, before.latest_version)
         if stored.secret and not newest.secret and stored.public == newest.public:
-            put_version(tx, before, before.latest, msgspec.structs.replace(newest, secret=stored.secret))
+            put_version(tx, before, before.latest_version, msgspec.structs.replace(newest, secret=stored.secret))
         else:
             changes: dict[str, Any] = {"key_size": len(stored.secret)} if before.key_size else {}
-            after = msgspec.structs.replace(record.extended(before, engine.now()), **changes)
+            after = msgspec.structs.replace(record.append_version(before, engine.now()), **changes)
             put_new_version(tx, name, before, after, stored)
     await tx.commit()
 
 
-async def _add_private_key(engine: TransitEngine, name: str, key: Key, number: int, brought: Stored) -> None:
+async def _add_private_key(
+    engine: TransitEngine, name: str, key: TransitKey, number: int, brought: VersionRecord
+) -> None:
     """Add the private key to a public-only version, keeping its HMAC key and certificates."""
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
-        if before is None or before.id != key.id or not before.first <= number <= before.latest:
+        if before is None or before.id != key.id or not before.first_version <= number <= before.latest_version:
             raise BadRequest("no such key version")
-        stored = tx_stored(tx, before, number)
+        stored = load_version_record(tx, before, number)
         if stored.secret:
             raise BadRequest("private key imported, key version cannot be updated")
         if not brought.secret or brought.public != stored.public:
@@ -157,23 +166,23 @@ async def derive_key(engine: TransitEngine, request: Request) -> Response | None
         raise BadRequest("peer public key not provided")
     if (algorithm := request.get("key_derivation_algorithm", "ecdh")) != "ecdh":
         raise BadRequest(f"key derivation algorithm {algorithm[:32]} not supported")
-    kind = kind_named(request.get("derived_key_type", KIND_DEFAULT))
-    if kind.family is not Family.AEAD:
+    kind = parse_key_type(request.get("derived_key_type", KEY_TYPE_DEFAULT))
+    if kind.family is not KeyFamily.AEAD:
         raise BadRequest(f"unknown key type {kind.name}")
     base_name = fields.get("base_key_name", "")
     if not is_name(base_name):
         raise BadRequest(_BASE_UNKNOWN)
-    base = engine.usable(base_name, _BASE_UNKNOWN)
-    if base.kind.family is not Family.ECDSA:
+    base = engine.require_usable_key(base_name, _BASE_UNKNOWN)
+    if base.kind.family is not KeyFamily.ECDSA:
         raise BadRequest(f"base key type {base.type} does not support key agreement")
-    number = record.version_to_sign(base, int(fields.get("base_key_version", 0)))
-    version = cast("ECDSAVersion", engine.version(base, number))
+    number = record.select_signing_version(base, int(fields.get("base_key_version", 0)))
+    version = cast("ECDSAVersion", engine.get_version(base, number))
     peer = _read_peer_key(peer_text, base.kind)
-    agreed = await engine.system.run_blocking(partial(version.agree, peer))
-    stored = versions.of_raw(kind, derive(HKDF, agreed, b"", kind.key_bytes))
-    key = engine.key(name)
+    agreed = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
+    stored = versions.build_symmetric_record(kind, derive_key_bytes(HKDF, agreed, b"", kind.key_bytes))
+    key = engine.get_key(name)
     if key is None:
-        made = Key(id=new_id(), type=kind.name, created=(engine.now(),), imported=True)
+        made = TransitKey(id=generate_key_id(), type=kind.name, created=(engine.now(),), imported=True)
         await _store_new_key(engine, name, made, stored)
     elif key.type != kind.name:
         raise BadRequest(f"key {name} is of type {key.type}, not {kind.name}")
@@ -182,7 +191,7 @@ async def derive_key(engine: TransitEngine, request: Request) -> Response | None
     return None
 
 
-def _read_peer_key(text: str, kind: Kind) -> ec.EllipticCurvePublicKey:
+def _read_peer_key(text: str, kind: KeyType) -> ec.EllipticCurvePublicKey:
     if len(text) > PUBLIC_TEXT_BYTES_MAX:
         raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
@@ -206,7 +215,7 @@ PATHS = (
         "keys/{name}/import",
         fields={
             **_SOURCE_FIELDS,
-            "type": Text("Type of the key.", default=KIND_DEFAULT, choices=tuple(KINDS)),
+            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES)),
             "derived": Bool("Whether every use of the key needs a context."),
             "exportable": Bool("Whether the key may be exported; cannot be taken back."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up; cannot be taken back."),
@@ -233,7 +242,7 @@ PATHS = (
             "base_key_name": Text("Name of our key that takes part, of type ECDSA."),
             "base_key_version": Int("Its version; the newest if 0."),
             "peer_public_key": Text("The other's public key in PEM."),
-            "derived_key_type": Text("Type of the key to make.", default=KIND_DEFAULT),
+            "derived_key_type": Text("Type of the key to make.", default=KEY_TYPE_DEFAULT),
             "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
         },
         update=derive_key,

@@ -21,7 +21,7 @@ class AEADCipher(Protocol):
         """Return the plaintext. Raises InvalidTag."""
 
 
-class Family(StrEnum):
+class KeyFamily(StrEnum):
     """The algorithm family of a key type."""
 
     AEAD = "aead"
@@ -32,7 +32,7 @@ class Family(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class KeyType:
     """A key type.
 
     `number` identifies the type in backups, and `label` is the name shown for its versions. `key_bytes` and
@@ -42,7 +42,7 @@ class Kind:
 
     name: str
     number: int
-    family: Family
+    family: KeyFamily
     label: str = ""
     key_bytes: int = 0
     nonce_bytes: int = 0
@@ -63,13 +63,13 @@ class Kind:
         return self.bits > 0
 
 
-def _define_aead_kind(
+def _define_aead_type(
     name: str, number: int, key_bytes: int, nonce_bytes: int, cipher: Callable[[bytes], AEADCipher]
-) -> Kind:
-    return Kind(
+) -> KeyType:
+    return KeyType(
         name,
         number,
-        Family.AEAD,
+        KeyFamily.AEAD,
         key_bytes=key_bytes,
         nonce_bytes=nonce_bytes,
         cipher=cipher,
@@ -78,33 +78,33 @@ def _define_aead_kind(
     )
 
 
-def _define_ecdsa_kind(name: str, number: int, label: str, curve: ec.EllipticCurve) -> Kind:
-    return Kind(name, number, Family.ECDSA, label, curve=curve, is_slow=curve.key_size > 256, signs=True)
+def _define_ecdsa_type(name: str, number: int, label: str, curve: ec.EllipticCurve) -> KeyType:
+    return KeyType(name, number, KeyFamily.ECDSA, label, curve=curve, is_slow=curve.key_size > 256, signs=True)
 
 
-def _define_rsa_kind(number: int, bits: int) -> Kind:
-    return Kind(f"rsa-{bits}", number, Family.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
+def _define_rsa_type(number: int, bits: int) -> KeyType:
+    return KeyType(f"rsa-{bits}", number, KeyFamily.RSA, f"rsa-{bits}", bits=bits, encrypts=True, signs=True)
 
 
-KINDS: Final[dict[str, Kind]] = {
+KEY_TYPES: Final[dict[str, KeyType]] = {
     kind.name: kind
     for kind in (
-        _define_aead_kind("aes128-gcm96", 8, 16, 12, AESGCM),
-        _define_aead_kind("aes256-gcm96", 0, 32, 12, AESGCM),
-        _define_aead_kind("chacha20-poly1305", 5, 32, 12, ChaCha20Poly1305),
-        _define_aead_kind("xchacha20-poly1305", 11, 32, 24, XChaCha20Poly1305),
-        Kind("ed25519", 2, Family.ED25519, "ed25519", signs=True, derives=True),
-        _define_ecdsa_kind("ecdsa-p256", 1, "P-256", ec.SECP256R1()),
-        _define_ecdsa_kind("ecdsa-p384", 6, "P-384", ec.SECP384R1()),
-        _define_ecdsa_kind("ecdsa-p521", 7, "P-521", ec.SECP521R1()),
-        _define_rsa_kind(3, 2048),
-        _define_rsa_kind(9, 3072),
-        _define_rsa_kind(4, 4096),
-        Kind("hmac", 10, Family.HMAC),
+        _define_aead_type("aes128-gcm96", 8, 16, 12, AESGCM),
+        _define_aead_type("aes256-gcm96", 0, 32, 12, AESGCM),
+        _define_aead_type("chacha20-poly1305", 5, 32, 12, ChaCha20Poly1305),
+        _define_aead_type("xchacha20-poly1305", 11, 32, 24, XChaCha20Poly1305),
+        KeyType("ed25519", 2, KeyFamily.ED25519, "ed25519", signs=True, derives=True),
+        _define_ecdsa_type("ecdsa-p256", 1, "P-256", ec.SECP256R1()),
+        _define_ecdsa_type("ecdsa-p384", 6, "P-384", ec.SECP384R1()),
+        _define_ecdsa_type("ecdsa-p521", 7, "P-521", ec.SECP521R1()),
+        _define_rsa_type(3, 2048),
+        _define_rsa_type(9, 3072),
+        _define_rsa_type(4, 4096),
+        KeyType("hmac", 10, KeyFamily.HMAC),
     )
 }
-KINDS_BY_NUMBER: Final[dict[int, Kind]] = {kind.number: kind for kind in KINDS.values()}
-KIND_DEFAULT: Final = "aes256-gcm96"
+KEY_TYPES_BY_NUMBER: Final[dict[int, KeyType]] = {kind.number: kind for kind in KEY_TYPES.values()}
+KEY_TYPE_DEFAULT: Final = "aes256-gcm96"
 
 HMAC_KEY_BYTES: Final = 32
 """Size of the additional HMAC key in every version of a key whose type is not `hmac`."""

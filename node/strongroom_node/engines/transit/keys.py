@@ -6,19 +6,19 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import Ed25519Version, public_text
-from strongroom_node.engines.transit.certificates import chain_text
-from strongroom_node.engines.transit.engine import KEYS, TransitEngine, new_id, put_new_version
+from strongroom_node.engines.transit.asymmetric import Ed25519Version, format_public_key
+from strongroom_node.engines.transit.certificates import format_chain
+from strongroom_node.engines.transit.engine import KEYS, TransitEngine, generate_key_id, put_new_version
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,
-    KIND_DEFAULT,
-    KINDS,
-    Family,
-    Kind,
+    KEY_TYPE_DEFAULT,
+    KEY_TYPES,
+    KeyFamily,
+    KeyType,
 )
-from strongroom_node.engines.transit.record import HKDF, Key
-from strongroom_node.engines.transit.wire_format import decoded
+from strongroom_node.engines.transit.record import HKDF, TransitKey
+from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
 from strongroom_node.sdk.names import validate_name
@@ -31,10 +31,10 @@ CONTEXT_INVALID: Final = "failed to base64-decode context: "
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class KeySettings:
     """The requested settings of a new key."""
 
-    kind: Kind
+    kind: KeyType
     derived: bool = False
     convergent: bool = False
     exportable: bool = False
@@ -42,26 +42,26 @@ class Wishes:
     auto_rotate: int = 0
     key_size: int = 0
 
-    def checked(self) -> "Wishes":
+    def validate(self) -> "KeySettings":
         """Validate the settings and return them. Raise BadRequest if they conflict."""
         kind = self.kind
         if self.convergent and not self.derived:
             raise BadRequest("convergent encryption requires derivation to be enabled")
         if self.derived and not kind.derives:
             raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {kind.name}")
-        if self.convergent and kind.family is not Family.AEAD:
+        if self.convergent and kind.family is not KeyFamily.AEAD:
             raise BadRequest(f"convergent encryption not supported for keys of type {kind.name}")
-        if kind.family is Family.HMAC:
+        if kind.family is KeyFamily.HMAC:
             if not HMAC_KEY_BYTES_MIN <= self.key_size <= HMAC_KEY_BYTES_MAX:
                 raise BadRequest(f"invalid key_size {self.key_size}")
         elif self.key_size:
             raise BadRequest(f"key_size is not valid for algorithm {kind.name}")
         return self
 
-    def key(self, now: int) -> Key:
+    def build_key(self, now: int) -> TransitKey:
         """Build the record of a new key with one version."""
-        return Key(
-            id=new_id(),
+        return TransitKey(
+            id=generate_key_id(),
             type=self.kind.name,
             created=(now,),
             derived=self.derived,
@@ -73,22 +73,22 @@ class Wishes:
         )
 
 
-def kind_named(name: str) -> Kind:
+def parse_key_type(name: str) -> KeyType:
     """Return the key type with this name. Raises BadRequest."""
-    kind = KINDS.get(name)
+    kind = KEY_TYPES.get(name)
     if kind is None:
         raise BadRequest(f"unknown key type {name[:32]}")
     return kind
 
 
-async def make_key(engine: TransitEngine, name: str, wishes: Wishes) -> Key:
+async def get_or_create_key(engine: TransitEngine, name: str, wishes: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    stored = await engine.generate(wishes.kind, wishes.key_size)
+    stored = await engine.generate_material(wishes.kind, wishes.key_size)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
-            key = wishes.key(engine.now())
+            key = wishes.build_key(engine.now())
             put_new_version(tx, name, None, key, stored)
         else:
             KEYS.put(tx, name, key, key)  # a concurrent request created it; it must be durable before it is used
@@ -96,13 +96,13 @@ async def make_key(engine: TransitEngine, name: str, wishes: Wishes) -> Key:
     return key
 
 
-def describe(engine: TransitEngine, name: str, key: Key, context: bytes = b"") -> dict[str, Any]:
+def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: bytes = b"") -> dict[str, Any]:
     """Describe a key for a response. For a derived key, show the public keys derived from `context`."""
     kind = key.kind
     data: dict[str, Any] = {
         "name": name,
         "type": key.type,
-        "latest_version": key.latest,
+        "latest_version": key.latest_version,
         "min_available_version": key.available,
         "min_decryption_version": key.min_decryption,
         "min_encryption_version": key.min_encryption,
@@ -130,55 +130,55 @@ def describe(engine: TransitEngine, name: str, key: Key, context: bytes = b"") -
     for stamp, label in ((key.backed_up, "backup_info"), (key.restored, "restore_info")):
         if stamp is not None:
             data[label] = {"time": format_micros(stamp.time), "version": stamp.version}
-    if kind.family is Family.HMAC:
+    if kind.family is KeyFamily.HMAC:
         data["key_size"] = key.key_size
     else:
-        numbers = range(max(key.first, key.min_decryption), key.latest + 1)
+        numbers = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
         data["keys"] = {str(number): _describe_version(engine, key, number, context) for number in numbers}
     return data
 
 
-def _describe_version(engine: TransitEngine, key: Key, number: int, context: bytes) -> Any:
+def _describe_version(engine: TransitEngine, key: TransitKey, number: int, context: bytes) -> Any:
     if not key.kind.signs:
-        return key.created_at(number) // MICROSECONDS
-    stored = engine.stored(key, number)
-    public = public_text(stored)
+        return key.get_creation_time(number) // MICROSECONDS
+    stored = engine.read_version_record(key, number)
+    public = format_public_key(stored)
     if key.derived:
-        public = public_text(Ed25519Version(stored).for_context(key, context).stored) if context else ""
+        public = format_public_key(Ed25519Version(stored).for_context(key, context).stored) if context else ""
     return {
         "name": key.kind.label,
         "public_key": public,
-        "certificate_chain": chain_text(stored.chain),
-        "creation_time": format_micros(key.created_at(number)),
+        "certificate_chain": format_chain(stored.chain),
+        "creation_time": format_micros(key.get_creation_time(number)),
     }
 
 
 async def read(engine: TransitEngine, request: Request) -> Response | None:
     """Return the settings and versions of a key."""
-    context = decoded(request.get("context"), CONTEXT_INVALID)
+    context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
     name = request.fields["name"]
-    key = engine.key(name)
-    return None if key is None else Response(data=describe(engine, name, key, context))
+    key = engine.get_key(name)
+    return None if key is None else Response(data=describe_key(engine, name, key, context))
 
 
 async def create(engine: TransitEngine, request: Request) -> Response | None:
     """Create a key. An existing key is left unchanged and described with a warning."""
     name = validate_name(request.fields["name"])
-    wishes = Wishes(
-        kind_named(request.get("type", KIND_DEFAULT)),
+    wishes = KeySettings(
+        parse_key_type(request.get("type", KEY_TYPE_DEFAULT)),
         derived=request.get("derived", False),
         convergent=request.get("convergent_encryption", False),
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
-        auto_rotate=record.auto_rotation(request.get("auto_rotate_period", 0.0)),
+        auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
         key_size=request.get("key_size", 0),
-    ).checked()
-    context = decoded(request.get("context"), CONTEXT_INVALID)
-    key = engine.key(name)
+    ).validate()
+    context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
+    key = engine.get_key(name)
     if key is not None:
-        return Response(data=describe(engine, name, key, context), warnings=[f"key {name} already existed"])
-    key = await make_key(engine, name, wishes)
-    return Response(data=describe(engine, name, key, context))
+        return Response(data=describe_key(engine, name, key, context), warnings=[f"key {name} already existed"])
+    key = await get_or_create_key(engine, name, wishes)
+    return Response(data=describe_key(engine, name, key, context))
 
 
 async def delete(engine: TransitEngine, request: Request) -> Response | None:
@@ -215,7 +215,7 @@ async def _set_soft_deleted(engine: TransitEngine, request: Request, aside: bool
         if after != before:
             KEYS.put(tx, name, before, after)
     await tx.commit()
-    response = Response(data=describe(engine, name, after))
+    response = Response(data=describe_key(engine, name, after))
     if after == before:
         response.warn(already)
     return response
@@ -235,7 +235,7 @@ PATHS = (
         "keys/{name}",
         fields={
             "name": _NAME,
-            "type": Text("Type of the key.", default=KIND_DEFAULT, choices=tuple(KINDS), common=True),
+            "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES), common=True),
             "derived": Bool("Whether every use of the key needs a context."),
             "convergent_encryption": Bool("Whether the same text encrypts to the same; needs `derived`."),
             "exportable": Bool("Whether the key may be exported; cannot be taken back."),

@@ -7,23 +7,23 @@ from typing import Final
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
-    Item,
+    BatchItem,
     Job,
     Result,
-    answer,
+    build_batch_response,
+    build_error_result,
     is_batch,
-    read_items,
-    refused,
+    parse_items,
+    run_batch,
     run_job,
-    run_many,
-    run_one,
+    run_single,
 )
 from strongroom_node.engines.transit.encrypt import NOT_FOUND
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.material import KeyVersion
-from strongroom_node.engines.transit.record import Key
+from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
-from strongroom_node.engines.transit.wire_format import decoded, join, split
+from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Int, Text
@@ -35,13 +35,13 @@ INPUT_INVALID: Final = "unable to decode input as base64: "
 _MISSING: Final = "missing input for HMAC"
 
 
-class ToMAC(Item, frozen=True, kw_only=True, gc=False):
+class HMACItem(BatchItem, frozen=True, kw_only=True, gc=False):
     """One input to compute an HMAC for."""
 
     input: str | None = None
 
 
-def mac_algorithm(request: Request, *names: str) -> str:
+def parse_mac_algorithm(request: Request, *names: str) -> str:
     """Return the hash named by the URL, a field in `names` or `algorithm`; SHA-256 by default. Raises BadRequest."""
     given = (request.fields.get(name) for name in ("urlalgorithm", *names, "algorithm"))
     name = next((text for text in given if text), HASH_DEFAULT)
@@ -51,32 +51,38 @@ def mac_algorithm(request: Request, *names: str) -> str:
 
 
 def _generate_mac(version: KeyVersion, number: int, algorithm: str, text: str) -> Result:
-    return {"hmac": join(number, encode_base64(version.mac(algorithm, decoded(text, INPUT_INVALID))))}
+    return {
+        "hmac": join_versioned(
+            number, encode_base64(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)))
+        )
+    }
 
 
 def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, body: str) -> Result:
-    given = decoded(body, "unable to decode verification HMAC as base64: ")
-    return {"valid": hmac.compare_digest(version.mac(algorithm, decoded(text, INPUT_INVALID)), given)}
+    given = decode_base64_field(body, "unable to decode verification HMAC as base64: ")
+    return {
+        "valid": hmac.compare_digest(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)), given)
+    }
 
 
-def prepare_verify_mac(engine: TransitEngine, key: Key, algorithm: str, text: str | None, given: str) -> Job:
+def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, text: str | None, given: str) -> Job:
     """Return a job that verifies an HMAC against the input in constant time. Raises BadRequest."""
     if not given.startswith("vault:v"):
         raise BadRequest("invalid HMAC to verify: no prefix")
-    number, body = split(given, "HMAC")
-    if number > key.latest:
+    number, body = split_versioned(given, "HMAC")
+    if number > key.latest_version:
         raise BadRequest("invalid HMAC: version is too new")
     if not record.is_readable(key, number):
         raise BadRequest("cannot verify HMAC: version is too old (disallowed by policy)")
-    return partial(_verify_mac, engine.version(key, number), algorithm, text, body)
+    return partial(_verify_mac, engine.get_version(key, number), algorithm, text, body)
 
 
-async def make(engine: TransitEngine, request: Request) -> Response | None:
+async def generate_hmac(engine: TransitEngine, request: Request) -> Response | None:
     """Generate the HMAC of one input or a batch."""
-    algorithm = mac_algorithm(request)
-    key = engine.usable(request.fields["name"], NOT_FOUND)
-    number = record.version_to_mac(key, int(request.get("key_version", 0)))
-    version = engine.version(key, number)
+    algorithm = parse_mac_algorithm(request)
+    key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
+    number = record.select_hmac_version(key, int(request.get("key_version", 0)))
+    version = engine.get_version(key, number)
 
     def prepare(text: str | None) -> Job:
         if text is None:
@@ -85,12 +91,12 @@ async def make(engine: TransitEngine, request: Request) -> Response | None:
 
     if not is_batch(request):
         job = prepare(request.fields.get("input"))
-        return Response(data=await run_one(engine, request, job, is_slow=False))
-    items = read_items(request, ToMAC)
-    results, _ = await run_many(
-        engine, request, items, lambda item: prepare(item.input), run_job, refused, is_slow=False
+        return Response(data=await run_single(engine, request, job, is_slow=False))
+    items = parse_items(request, HMACItem)
+    results, _ = await run_batch(
+        engine, request, items, lambda item: prepare(item.input), run_job, build_error_result, is_slow=False
     )
-    return answer(results)
+    return build_batch_response(results)
 
 
 _FIELDS: Final[dict[str, Field]] = {
@@ -103,12 +109,17 @@ _FIELDS: Final[dict[str, Field]] = {
 
 PATHS = (
     Path(
-        "hmac/{name}", fields=_FIELDS, update=make, where=Where.ANY, answer=responses.HMAC, help="Make an HMAC of data."
+        "hmac/{name}",
+        fields=_FIELDS,
+        update=generate_hmac,
+        where=Where.ANY,
+        answer=responses.HMAC,
+        help="Make an HMAC of data.",
     ),
     Path(
         "hmac/{name}/{urlalgorithm}",
         fields={**_FIELDS, "urlalgorithm": Text("Hash algorithm; wins over the body's.")},
-        update=make,
+        update=generate_hmac,
         where=Where.ANY,
         answer=responses.HMAC,
         help="Make an HMAC of data.",

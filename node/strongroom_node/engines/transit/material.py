@@ -1,6 +1,6 @@
 """The material of a key version: its stored form, and the objects that use it.
 
-The objects that `versions.open_version` returns are cached between requests (`view.get_checked`), together with their
+The objects that `versions.load_version` returns are cached between requests (`view.get_checked`), together with their
 ciphers and loaded keys. None of them shows key material in its `repr`.
 """
 
@@ -11,9 +11,9 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.hmac import HMAC
 
-from strongroom_node.engines.transit.derivation import NONCE_KEY_BYTES, convergent_nonce, derive
-from strongroom_node.engines.transit.key_types import KINDS, AEADCipher, Kind
-from strongroom_node.engines.transit.record import Key
+from strongroom_node.engines.transit.derivation import NONCE_KEY_BYTES, derive_convergent_nonce, derive_key_bytes
+from strongroom_node.engines.transit.key_types import KEY_TYPES, AEADCipher, KeyType
+from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASHES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes
@@ -27,7 +27,7 @@ _TAG_BYTES: Final = 16
 Random = Callable[[int], bytes]
 
 
-class Stored(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored record of a key version.
 
     `secret` is the key itself: raw bytes for ciphers and HMAC, seed and public key (64 bytes) for Ed25519, and PKCS#8
@@ -51,12 +51,12 @@ class KeyVersion:
 
     __slots__ = ("_macs", "kind", "stored")
 
-    def __init__(self, stored: Stored) -> None:
+    def __init__(self, stored: VersionRecord) -> None:
         self.stored = stored
-        self.kind: Kind = KINDS[stored.type]
+        self.kind: KeyType = KEY_TYPES[stored.type]
         self._macs: dict[str, HMAC] = {}
 
-    def mac(self, algorithm: str, data: bytes) -> bytes:
+    def compute_hmac(self, algorithm: str, data: bytes) -> bytes:
         """Compute the HMAC of the data. `algorithm` is a name in `HASHES`."""
         made = self._macs.get(algorithm)
         if made is None:
@@ -65,9 +65,9 @@ class KeyVersion:
         made.update(data)
         return made.finalize()
 
-    def seal(
+    def encrypt(
         self,
-        key: Key,
+        key: TransitKey,
         plaintext: bytes,  # noqa: ARG002
         context: bytes,  # noqa: ARG002
         associated: bytes,  # noqa: ARG002
@@ -80,7 +80,7 @@ class KeyVersion:
         """
         raise BadRequest(f"message encryption not supported for key type {key.type}")
 
-    def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:  # noqa: ARG002
         """Decrypt the output of `seal`. Raise BadRequest for any other input."""
         raise BadRequest(f"message decryption not supported for key type {key.type}")
 
@@ -94,7 +94,7 @@ class CipherVersion(KeyVersion):
 
     __slots__ = ("_cipher",)
 
-    def __init__(self, stored: Stored) -> None:
+    def __init__(self, stored: VersionRecord) -> None:
         super().__init__(stored)
         self._cipher = self._create_cipher(stored.secret)
 
@@ -104,8 +104,8 @@ class CipherVersion(KeyVersion):
             raise ValueError(f"{self.kind.name} is no cipher")
         return make(secret)
 
-    def seal(
-        self, key: Key, plaintext: bytes, context: bytes, associated: bytes, random: Random = random_bytes
+    def encrypt(
+        self, key: TransitKey, plaintext: bytes, context: bytes, associated: bytes, random: Random = random_bytes
     ) -> bytes:
         """Encrypt a plaintext and return the nonce, ciphertext and tag, concatenated."""
         size = self.kind.nonce_bytes
@@ -115,13 +115,13 @@ class CipherVersion(KeyVersion):
         elif key.convergent:
             derived = self._derive_key(key, context)
             cipher = self._create_cipher(derived[:-NONCE_KEY_BYTES])
-            nonce = convergent_nonce(derived[-NONCE_KEY_BYTES:], plaintext, associated, size)
+            nonce = derive_convergent_nonce(derived[-NONCE_KEY_BYTES:], plaintext, associated, size)
         else:
             cipher = self._create_cipher(self._derive_key(key, context))
             nonce = random(size)
         return nonce + cipher.encrypt(nonce, plaintext, associated or None)  # None equals b"" and is 1/8 faster
 
-    def open(self, key: Key, blob: bytes, context: bytes, associated: bytes) -> bytes:
+    def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated: bytes) -> bytes:
         """Authenticate and decrypt a ciphertext."""
         size = self.kind.nonce_bytes
         if len(blob) < size + _TAG_BYTES:
@@ -134,8 +134,8 @@ class CipherVersion(KeyVersion):
         except InvalidTag:
             raise BadRequest("cipher: message authentication failed") from None
 
-    def _derive_key(self, key: Key, context: bytes) -> bytes:
+    def _derive_key(self, key: TransitKey, context: bytes) -> bytes:
         if not context:
             raise BadRequest(CONTEXT_MISSING)
         size = self.kind.key_bytes + (NONCE_KEY_BYTES if key.convergent else 0)
-        return derive(key.kdf, self.stored.secret, context, size)
+        return derive_key_bytes(key.kdf, self.stored.secret, context, size)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.transit.key_types import KINDS, Kind
+from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.timestamps import MICROSECONDS
 
@@ -25,7 +25,7 @@ NUMBER_MAX: Final = 999_999_999
 AUTO_ROTATE_SECONDS_MIN: Final = 3600
 
 
-class Stamp(msgspec.Struct, frozen=True, array_like=True):
+class BackupStamp(msgspec.Struct, frozen=True, array_like=True):
     """The time of a backup or restore in microseconds, and the key's latest version at that time.
 
     Stored as an array without field names: add new fields last, with a default.
@@ -35,11 +35,12 @@ class Stamp(msgspec.Struct, frozen=True, array_like=True):
     version: int
 
 
-class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored record of a key.
 
     `id` is the storage prefix of its versions. `created` holds the creation times, in microseconds, of all retained
-    versions from `first` to `latest` without gaps. `available` is Vault's `min_available_version`, which is 0 until the
+    versions from `first_version` to `latest_version` without gaps.
+    `available` is Vault's `min_available_version`, which is 0 until the
     first trim.
     """
 
@@ -60,29 +61,29 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     allow_rotation: bool = False
     auto_rotate: int = 0
     key_size: int = 0
-    backed_up: Stamp | None = None
-    restored: Stamp | None = None
+    backed_up: BackupStamp | None = None
+    restored: BackupStamp | None = None
 
     @property
-    def kind(self) -> Kind:
+    def kind(self) -> KeyType:
         """Return the key type."""
-        return KINDS[self.type]
+        return KEY_TYPES[self.type]
 
     @property
-    def first(self) -> int:
+    def first_version(self) -> int:
         """Return the number of the oldest retained version."""
         return self.available or 1
 
     @property
-    def latest(self) -> int:
+    def latest_version(self) -> int:
         """Return the number of the latest version."""
-        return self.first + len(self.created) - 1
+        return self.first_version + len(self.created) - 1
 
-    def created_at(self, number: int) -> int:
+    def get_creation_time(self, number: int) -> int:
         """Return a version's creation time in microseconds."""
-        return self.created[number - self.first]
+        return self.created[number - self.first_version]
 
-    def due_at(self) -> int:
+    def compute_next_rotation(self) -> int:
         """Return the time of the next automatic rotation in microseconds, or 0 for never."""
         if not self.auto_rotate or self.soft_deleted or (self.imported and not self.allow_rotation):
             return 0
@@ -99,29 +100,29 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 # --- which version a request may use
 
 
-def check_usable(key: Key) -> Key:
+def check_usable(key: TransitKey) -> TransitKey:
     """Return the key, or raise BadRequest if it is soft-deleted."""
     if key.soft_deleted:
         raise BadRequest("refusing to use soft-deleted key")
     return key
 
 
-def version_to_encrypt(key: Key, asked: int) -> int:
+def select_encryption_version(key: TransitKey, asked: int) -> int:
     """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
     return _select_write_version(key, asked, "encryption")
 
 
-def version_to_sign(key: Key, asked: int) -> int:
+def select_signing_version(key: TransitKey, asked: int) -> int:
     """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
     return _select_write_version(key, asked, "signing")
 
 
-def _select_write_version(key: Key, asked: int, purpose: str) -> int:
+def _select_write_version(key: TransitKey, asked: int, purpose: str) -> int:
     if asked == 0:
-        return key.latest
+        return key.latest_version
     if asked < 0:
         raise BadRequest(f"requested version for {purpose} is negative")
-    if asked > key.latest:
+    if asked > key.latest_version:
         raise BadRequest(f"requested version for {purpose} is higher than the latest key version")
     if asked < key.min_encryption:
         raise BadRequest(f"requested version for {purpose} is less than the minimum encryption key version")
@@ -130,14 +131,14 @@ def _select_write_version(key: Key, asked: int, purpose: str) -> int:
     return asked
 
 
-def version_to_mac(key: Key, asked: int) -> int:
+def select_hmac_version(key: TransitKey, asked: int) -> int:
     """Validate and return the requested HMAC version; 0 means the latest. Raises BadRequest."""
     if asked == 0:
-        return key.latest
+        return key.latest_version
     if asked < 0:
         raise BadRequest("key version does not exist (cannot be negative)")
-    if asked > key.latest:
-        raise BadRequest(f"key version does not exist; latest key version is {key.latest}")
+    if asked > key.latest_version:
+        raise BadRequest(f"key version does not exist; latest key version is {key.latest_version}")
     if asked < key.min_encryption:
         raise BadRequest("cannot generate HMAC: version is too old (disallowed by policy)")
     if asked < key.min_decryption:
@@ -145,40 +146,40 @@ def version_to_mac(key: Key, asked: int) -> int:
     return asked
 
 
-def is_readable(key: Key, number: int) -> bool:
+def is_readable(key: TransitKey, number: int) -> bool:
     """Return whether this version may be used to decrypt or verify."""
-    return max(key.min_decryption, key.first) <= number <= key.latest
+    return max(key.min_decryption, key.first_version) <= number <= key.latest_version
 
 
 # --- changes
 
 
-def rotated(key: Key, now: int) -> Key:
+def rotate_key(key: TransitKey, now: int) -> TransitKey:
     """Return the rotated key record. As in Vault, a rotated key no longer counts as imported."""
     if key.imported and not key.allow_rotation:
         raise BadRequest("imported key does not allow rotation within Vault")
-    return msgspec.structs.replace(extended(key, now), imported=False)
+    return msgspec.structs.replace(append_version(key, now), imported=False)
 
 
-def extended(key: Key, now: int) -> Key:
+def append_version(key: TransitKey, now: int) -> TransitKey:
     """Return the key record with one more version. Raise BadRequest if it already has the maximum."""
     if len(key.created) >= VERSIONS_MAX:
         raise BadRequest(f"the key has {VERSIONS_MAX} versions; trim it first")
     return msgspec.structs.replace(key, created=(*key.created, now))
 
 
-def configured(key: Key, changes: dict[str, Any]) -> Key:
+def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
     """Return the key record with changed settings. Raise BadRequest if the minimum versions are inconsistent.
 
     `exportable` and `plaintext_backup` can never be disabled again, because the key may already have been exported.
     """
     kept = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
-    changed: Key = msgspec.structs.replace(key, **(changes | kept))
+    changed: TransitKey = msgspec.structs.replace(key, **(changes | kept))
     for name, value in (("decryption", changed.min_decryption), ("encryption", changed.min_encryption)):
         if value < 0:
             raise BadRequest(f"min {name} version cannot be negative")
-        if value > key.latest:
-            raise BadRequest(f"cannot set min {name} version of {value}, latest key version is {key.latest}")
+        if value > key.latest_version:
+            raise BadRequest(f"cannot set min {name} version of {value}, latest key version is {key.latest_version}")
     if changed.min_decryption < key.available:
         raise BadRequest("min decryption version should not be less then min available version")
     if 0 < changed.min_encryption < changed.min_decryption:
@@ -190,25 +191,25 @@ def configured(key: Key, changes: dict[str, Any]) -> Key:
     return changed
 
 
-def trimmed(key: Key, number: int) -> tuple[Key, range]:
+def trim_versions(key: TransitKey, number: int) -> tuple[TransitKey, range]:
     """Return the key record without the versions below `number`, and the removed numbers. Raises BadRequest."""
     if number < key.available:
         raise BadRequest("minimum available version cannot be decremented")
     if key.min_encryption == 0:
         raise BadRequest("minimum available version cannot be set when minimum encryption version is not set")
-    if number > key.latest:
-        raise BadRequest(f"cannot set min available version of {number}, latest key version is {key.latest}")
+    if number > key.latest_version:
+        raise BadRequest(f"cannot set min available version of {number}, latest key version is {key.latest_version}")
     if number > key.min_encryption:
         raise BadRequest("minimum available version cannot be greater than minimum encryption version")
     if number > key.min_decryption:
         raise BadRequest("minimum available version cannot be greater than minimum decryption version")
     if number < 1:
         raise BadRequest("minimum available version must be positive")
-    gone = range(key.first, number)
+    gone = range(key.first_version, number)
     return msgspec.structs.replace(key, available=number, created=key.created[len(gone) :]), gone
 
 
-def auto_rotation(seconds: float) -> int:
+def validate_rotation_period(seconds: float) -> int:
     """Validate a rotation period and return it in whole seconds. Raises BadRequest."""
     if seconds and seconds < AUTO_ROTATE_SECONDS_MIN:
         raise BadRequest("auto rotate period must be 0 to disable or at least an hour")
@@ -216,4 +217,4 @@ def auto_rotation(seconds: float) -> int:
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode_key = msgspec.msgpack.Decoder(Key).decode
+decode_key = msgspec.msgpack.Decoder(TransitKey).decode

@@ -5,45 +5,52 @@ from typing import Final
 import structlog
 
 from strongroom_node.engines.transit import record
-from strongroom_node.engines.transit.engine import DUE, KEYS, TransitEngine, due_path, parse_due, put_new_version
+from strongroom_node.engines.transit.engine import (
+    DUE,
+    KEYS,
+    TransitEngine,
+    build_due_path,
+    parse_due_path,
+    put_new_version,
+)
 from strongroom_node.sdk.errors import RequestError
 
-PAGE: Final = 64
+PAGE_SIZE: Final = 64
 """Number of index entries read at a time."""
 
 _log = structlog.get_logger("transit")
 
 
-async def rotate_due(engine: TransitEngine) -> None:
+async def rotate_due_keys(engine: TransitEngine) -> None:
     """Rotate every key that is due. A key that fails to rotate does not block the others."""
     now = engine.now()
     after = ""
     while True:
-        entries = engine.view.walk(DUE, after=after, limit=PAGE)
+        entries = engine.view.walk(DUE, after=after, limit=PAGE_SIZE)
         for entry in entries:
-            at, name = parse_due(entry)
+            at, name = parse_due_path(entry)
             if at > now:
                 return
             await _rotate_key(engine, at, name)
             after = entry
-        if len(entries) < PAGE:
+        if len(entries) < PAGE_SIZE:
             return
 
 
 async def _rotate_key(engine: TransitEngine, at: int, name: str) -> None:
     """Rotate one key if its index entry is current, or delete the entry if it is stale."""
-    key = engine.key(name)
+    key = engine.get_key(name)
     stored = None
     try:
-        if key is not None and key.due_at() == at:
-            record.rotated(key, engine.now())  # check first: a key at the version limit is retried every minute
-            stored = await engine.generate(key.kind, key.key_size)
+        if key is not None and key.compute_next_rotation() == at:
+            record.rotate_key(key, engine.now())  # check first: a key at the version limit is retried every minute
+            stored = await engine.generate_material(key.kind, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)
-            if before is None or before.due_at() != at:
-                tx.delete(due_path(at, name))
+            if before is None or before.compute_next_rotation() != at:
+                tx.delete(build_due_path(at, name))
             elif stored is not None and stored.type == before.type:
-                put_new_version(tx, name, before, record.rotated(before, engine.now()), stored)
+                put_new_version(tx, name, before, record.rotate_key(before, engine.now()), stored)
         await tx.commit()
     except RequestError as error:
         _log.error("key not rotated", mount=engine.mount.path, key=name, reason="; ".join(error.messages))

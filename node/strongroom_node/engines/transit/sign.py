@@ -4,26 +4,26 @@ from functools import partial
 from typing import Final, cast
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import SigningVersion, public_text
+from strongroom_node.engines.transit.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
-    Item,
+    BatchItem,
     Job,
     Result,
-    answer,
+    build_batch_response,
+    build_error_result,
     is_batch,
-    read_items,
-    refused,
+    parse_items,
+    run_batch,
     run_job,
-    run_many,
-    run_one,
+    run_single,
 )
 from strongroom_node.engines.transit.decrypt import TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.mac import INPUT_INVALID, mac_algorithm, prepare_verify_mac
-from strongroom_node.engines.transit.record import Key
-from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, Signing, read_signing
-from strongroom_node.engines.transit.wire_format import decoded, join, split
+from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorithm, prepare_verify_mac
+from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, SignatureOptions, parse_signature_options
+from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text, Unsupported
@@ -35,7 +35,7 @@ CONTEXT_INVALID: Final = "failed to base64-decode context: "
 _PURE_ED25519: Final = "Only pure Ed25519 signatures are supported; make the context part of the input."
 
 
-class ToSign(Item, frozen=True, kw_only=True, gc=False):
+class SignItem(BatchItem, frozen=True, kw_only=True, gc=False):
     """One input to sign."""
 
     input: str | None = None
@@ -43,7 +43,7 @@ class ToSign(Item, frozen=True, kw_only=True, gc=False):
     signature_context: str | None = None
 
 
-class ToVerify(Item, frozen=True, kw_only=True, gc=False):
+class VerifyItem(BatchItem, frozen=True, kw_only=True, gc=False):
     """One input with the signature or HMAC to verify."""
 
     input: str | None = None
@@ -53,25 +53,27 @@ class ToVerify(Item, frozen=True, kw_only=True, gc=False):
     signature_context: str | None = None
 
 
-def _decode_item(item: ToSign | ToVerify) -> tuple[bytes, bytes]:
+def _decode_item(item: SignItem | VerifyItem) -> tuple[bytes, bytes]:
     """Return an item's input and derivation context. Raises BadRequest."""
     if item.signature_context:
         raise BadRequest(f"signature_context is not supported: {_PURE_ED25519}")
-    return decoded(item.input, INPUT_INVALID), decoded(item.context, CONTEXT_INVALID)
+    return decode_base64_field(item.input, INPUT_INVALID), decode_base64_field(item.context, CONTEXT_INVALID)
 
 
-def _sign_item(key: Key, version: SigningVersion, number: int, how: Signing, item: ToSign) -> Result:
+def _sign_item(key: TransitKey, version: SigningVersion, number: int, how: SignatureOptions, item: SignItem) -> Result:
     data, context = _decode_item(item)
     signer = version.for_context(key, context)
     signature = signer.sign(data, how)
     encode = encode_base64url if how.is_jws else encode_base64
-    result: Result = {"signature": join(number, encode(signature)), "key_version": number}
+    result: Result = {"signature": join_versioned(number, encode(signature)), "key_version": number}
     if key.derived:
-        result["public_key"] = public_text(signer.stored)
+        result["public_key"] = format_public_key(signer.stored)
     return result
 
 
-def _verify_item(key: Key, version: SigningVersion, body: str, how: Signing, item: ToVerify) -> Result:
+def _verify_item(
+    key: TransitKey, version: SigningVersion, body: str, how: SignatureOptions, item: VerifyItem
+) -> Result:
     data, context = _decode_item(item)
     try:
         signature = decode_base64url(body) if how.is_jws else decode_base64(body)
@@ -82,71 +84,71 @@ def _verify_item(key: Key, version: SigningVersion, body: str, how: Signing, ite
 
 async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
-    how = read_signing(request)
-    key = engine.usable(request.fields["name"], "signing key not found")
+    how = parse_signature_options(request)
+    key = engine.require_usable_key(request.fields["name"], "signing key not found")
     kind = key.kind
     if not kind.signs:
         raise BadRequest(f"key type {key.type} does not support signing")
-    number = record.version_to_sign(key, request.fields.get("key_version", 0))
-    version = cast("SigningVersion", engine.version(key, number))
+    number = record.select_signing_version(key, request.fields.get("key_version", 0))
+    version = cast("SigningVersion", engine.get_version(key, number))
     is_slow = kind.is_slow or kind.is_rsa
     if not is_batch(request):
-        item = ToSign(input=request.fields.get("input"), context=request.fields.get("context"))
+        item = SignItem(input=request.fields.get("input"), context=request.fields.get("context"))
         job = partial(_sign_item, key, version, number, how, item)
-        return Response(data=await run_one(engine, request, job, is_slow=is_slow))
+        return Response(data=await run_single(engine, request, job, is_slow=is_slow))
 
-    def prepare(item: ToSign) -> Job:
+    def prepare(item: SignItem) -> Job:
         if item.input is None:
             raise BadRequest("missing input")
         return partial(_sign_item, key, version, number, how, item)
 
-    items = read_items(request, ToSign)
-    results, _ = await run_many(
+    items = parse_items(request, SignItem)
+    results, _ = await run_batch(
         engine, request, items, prepare, run_job, lambda told: {"key_version": 0, "error": told}, is_slow=is_slow
     )
     for result in results:
         if "public_key" in result:
             result["publickey"] = result.pop("public_key")  # Vault uses this name in batches only
-    return answer(results)
+    return build_batch_response(results)
 
 
-def _prepare_verify(engine: TransitEngine, key: Key, how: Signing, item: ToVerify) -> Job:
+def _prepare_verify(engine: TransitEngine, key: TransitKey, how: SignatureOptions, item: VerifyItem) -> Job:
     if not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
-    number, body = split(item.signature or "", "signature")
-    if number > key.latest:
+    number, body = split_versioned(item.signature or "", "signature")
+    if number > key.latest_version:
         raise BadRequest("invalid signature: version is too new")
     if not record.is_readable(key, number):
         raise BadRequest(TOO_OLD)
-    return partial(_verify_item, key, cast("SigningVersion", engine.version(key, number)), body, how, item)
+    return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, how, item)
 
 
 async def verify(engine: TransitEngine, request: Request) -> Response | None:
     """Verify signatures or HMACs. A mismatch is a normal result, not an error."""
-    how = read_signing(request)
+    how = parse_signature_options(request)
     if is_batch(request):
         return await _verify_batch(engine, request, how)
     fields = request.fields
-    item = ToVerify(**{name: fields[name] for name in ("input", "context", "signature", "hmac") if name in fields})
+    item = VerifyItem(**{name: fields[name] for name in ("input", "context", "signature", "hmac") if name in fields})
     if item.signature is None and item.hmac is None:
         raise BadRequest("neither a 'signature' nor an 'hmac' were given to verify")
-    key = engine.usable(fields["name"], "signature verification key not found")
+    key = engine.require_usable_key(fields["name"], "signature verification key not found")
     if item.signature is not None:
         job = _prepare_verify(engine, key, how, item)
-        return Response(data=await run_one(engine, request, job, is_slow=key.kind.is_slow))
-    job = prepare_verify_mac(engine, key, mac_algorithm(request, "hash_algorithm"), item.input, item.hmac or "")
-    return Response(data=await run_one(engine, request, job, is_slow=False))
+        return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_slow))
+    job = prepare_verify_mac(engine, key, parse_mac_algorithm(request, "hash_algorithm"), item.input, item.hmac or "")
+    return Response(data=await run_single(engine, request, job, is_slow=False))
 
 
-async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -> Response:
-    items = read_items(request, ToVerify)
+async def _verify_batch(engine: TransitEngine, request: Request, how: SignatureOptions) -> Response:
+    items = parse_items(request, VerifyItem)
     has_signatures = _is_signature_batch(items)
-    key = engine.usable(request.fields["name"], "signature verification key not found")
+    key = engine.require_usable_key(request.fields["name"], "signature verification key not found")
     if has_signatures and not key.kind.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
-    algorithm = "" if has_signatures else mac_algorithm(request, "hash_algorithm")
+    algorithm = "" if has_signatures else parse_mac_algorithm(request, "hash_algorithm")
 
-    def prepare(item: ToVerify) -> Job:
+    def prepare(item: VerifyItem) -> Job:
         if item.input is None:
             raise BadRequest("missing input")
         if has_signatures:
@@ -154,7 +156,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -
         return prepare_verify_mac(engine, key, algorithm, item.input, item.hmac or "")
 
     if has_signatures:
-        results, _ = await run_many(
+        results, _ = await run_batch(
             engine,
             request,
             items,
@@ -163,15 +165,15 @@ async def _verify_batch(engine: TransitEngine, request: Request, how: Signing) -
             lambda told: {"valid": False, "error": told},
             is_slow=key.kind.is_slow,
         )
-        return answer(results)
-    results, _ = await run_many(engine, request, items, prepare, run_job, refused, is_slow=False)
+        return build_batch_response(results)
+    results, _ = await run_batch(engine, request, items, prepare, run_job, build_error_result, is_slow=False)
     for result in results:
         if result.get("valid") is False:
             del result["valid"]  # Vault omits it, and clients treat a missing field as false
-    return answer(results)
+    return build_batch_response(results)
 
 
-def _is_signature_batch(items: list[ToVerify]) -> bool:
+def _is_signature_batch(items: list[VerifyItem]) -> bool:
     """Return True if the items have signatures, or False if they have HMACs. Raise BadRequest for a mixture."""
     signatures = sum(item.signature is not None for item in items)
     macs = sum(item.signature is None and item.hmac is not None for item in items)

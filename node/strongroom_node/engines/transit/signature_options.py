@@ -31,7 +31,7 @@ SALT_HASH: Final = -1
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,9}")
 
 
-class Signing(msgspec.Struct, frozen=True):
+class SignatureOptions(msgspec.Struct, frozen=True):
     """The signature options of a request. `hash` is None for PKCS#1 v1.5 over raw input, without a DigestInfo."""
 
     hash: hashes.HashAlgorithm | None
@@ -40,7 +40,7 @@ class Signing(msgspec.Struct, frozen=True):
     salt: int = SALT_AUTO
     is_jws: bool = False
 
-    def digest(self, data: bytes) -> bytes:
+    def compute_digest(self, data: bytes) -> bytes:
         """Return the digest to sign: the hash of the input, or the input itself if it is prehashed."""
         if self.prehashed or self.hash is None:
             return data
@@ -49,8 +49,8 @@ class Signing(msgspec.Struct, frozen=True):
         return made.finalize()
 
 
-_USUAL: Final = Signing(HASHES[HASH_DEFAULT])
-_WISHES: Final = frozenset(
+_DEFAULT_OPTIONS: Final = SignatureOptions(HASHES[HASH_DEFAULT])
+_OPTION_NAMES: Final = frozenset(
     {
         "urlalgorithm",
         "hash_algorithm",
@@ -63,11 +63,11 @@ _WISHES: Final = frozenset(
 )
 
 
-def read_signing(request: Request) -> Signing:
+def parse_signature_options(request: Request) -> SignatureOptions:
     """Parse the options of a sign or verify request. The URL's algorithm takes precedence. Raises BadRequest."""
     fields = request.fields
-    if _WISHES.isdisjoint(fields):
-        return _USUAL
+    if _OPTION_NAMES.isdisjoint(fields):
+        return _DEFAULT_OPTIONS
     name = fields.get("urlalgorithm") or fields.get("hash_algorithm") or fields.get("algorithm") or HASH_DEFAULT
     prehashed = bool(fields.get("prehashed", False))
     scheme = str(fields.get("signature_algorithm", ""))
@@ -78,7 +78,7 @@ def read_signing(request: Request) -> Signing:
         algorithm = None
     elif (algorithm := HASHES.get(name)) is None:
         raise BadRequest(f'invalid hash algorithm "{name[:32]}"')
-    return Signing(
+    return SignatureOptions(
         algorithm, prehashed, scheme or "pss", _parse_salt_length(request.get("salt_length", "auto")), form == "jws"
     )
 

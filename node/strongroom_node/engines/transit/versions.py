@@ -9,76 +9,76 @@ from strongroom_node.engines.transit.asymmetric import (
     ECDSAVersion,
     Ed25519Version,
     RSAVersion,
-    ed25519_stored,
-    private_der,
-    public_der,
+    build_ed25519_record,
+    encode_private_der,
+    encode_public_der,
 )
-from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES, KINDS, Family, Kind
-from strongroom_node.engines.transit.material import CipherVersion, KeyVersion, Stored
+from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES, KEY_TYPES, KeyFamily, KeyType
+from strongroom_node.engines.transit.material import CipherVersion, KeyVersion, VersionRecord
 from strongroom_storage.crypto.entropy import random_bytes
 
 PUBLIC_EXPONENT: Final = 65537
 
-_CLASSES: Final[dict[Family, type[KeyVersion]]] = {
-    Family.AEAD: CipherVersion,
-    Family.ECDSA: ECDSAVersion,
-    Family.ED25519: Ed25519Version,
-    Family.RSA: RSAVersion,
-    Family.HMAC: KeyVersion,
+_CLASSES: Final[dict[KeyFamily, type[KeyVersion]]] = {
+    KeyFamily.AEAD: CipherVersion,
+    KeyFamily.ECDSA: ECDSAVersion,
+    KeyFamily.ED25519: Ed25519Version,
+    KeyFamily.RSA: RSAVersion,
+    KeyFamily.HMAC: KeyVersion,
 }
 
 
-def generate(kind: Kind, key_size: int) -> Stored:
+def generate_material(kind: KeyType, key_size: int) -> VersionRecord:
     """Generate key material. `key_size` applies to HMAC keys only.
 
     RSA takes from 50 ms to several seconds, so generate it off the event loop.
     """
     match kind.family:
-        case Family.AEAD:
-            return of_raw(kind, random_bytes(kind.key_bytes))
-        case Family.HMAC:
-            return of_raw(kind, random_bytes(key_size))
-        case Family.ED25519:
-            return of_ed25519(ed25519.Ed25519PrivateKey.generate())
-        case Family.ECDSA:
+        case KeyFamily.AEAD:
+            return build_symmetric_record(kind, random_bytes(kind.key_bytes))
+        case KeyFamily.HMAC:
+            return build_symmetric_record(kind, random_bytes(key_size))
+        case KeyFamily.ED25519:
+            return build_record_from_ed25519(ed25519.Ed25519PrivateKey.generate())
+        case KeyFamily.ECDSA:
             if kind.curve is None:
                 raise ValueError(f"{kind.name} has no curve")
-            return of_private(kind, ec.generate_private_key(kind.curve))
-        case Family.RSA:
-            return of_private(kind, rsa.generate_private_key(PUBLIC_EXPONENT, kind.bits))
+            return build_private_key_record(kind, ec.generate_private_key(kind.curve))
+        case KeyFamily.RSA:
+            return build_private_key_record(kind, rsa.generate_private_key(PUBLIC_EXPONENT, kind.bits))
 
 
-def of_raw(kind: Kind, secret: bytes) -> Stored:
+def build_symmetric_record(kind: KeyType, secret: bytes) -> VersionRecord:
     """Build the version record for a symmetric key. A key of type `hmac` is its own HMAC key."""
-    mac = secret if kind.family is Family.HMAC else random_bytes(HMAC_KEY_BYTES)
-    return Stored(type=kind.name, secret=secret, mac=mac)
+    mac = secret if kind.family is KeyFamily.HMAC else random_bytes(HMAC_KEY_BYTES)
+    return VersionRecord(type=kind.name, secret=secret, mac=mac)
 
 
-def of_ed25519(private: ed25519.Ed25519PrivateKey) -> Stored:
+def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionRecord:
     """Build the version record for an Ed25519 key, with a new HMAC key."""
-    return ed25519_stored(private, random_bytes(HMAC_KEY_BYTES))
+    return build_ed25519_record(private, random_bytes(HMAC_KEY_BYTES))
 
 
-def of_private(kind: Kind, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> Stored:
+def build_private_key_record(kind: KeyType, private: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> VersionRecord:
     """Build the version record for an RSA or ECDSA private key, with a new HMAC key."""
-    return Stored(
+    return VersionRecord(
         type=kind.name,
-        secret=private_der(private),
-        public=public_der(private.public_key()),
+        secret=encode_private_der(private),
+        public=encode_public_der(private.public_key()),
         mac=random_bytes(HMAC_KEY_BYTES),
     )
 
 
-def of_public(kind: Kind, public: bytes) -> Stored:
+def build_public_key_record(kind: KeyType, public: bytes) -> VersionRecord:
     """Build a version record without a private key. `public` is DER."""
-    return Stored(type=kind.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
+    return VersionRecord(type=kind.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
 
 
-def open_version(packed: bytes) -> KeyVersion:
+def load_version(packed: bytes) -> KeyVersion:
     """Decode a stored version record into the `KeyVersion` for its key type."""
     stored = decode(packed)
-    return _CLASSES[KINDS[stored.type].family](stored)
+    return _CLASSES[KEY_TYPES[stored.type].family](stored)
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode = msgspec.msgpack.Decoder(Stored).decode
+decode = msgspec.msgpack.Decoder(VersionRecord).decode

@@ -14,7 +14,7 @@ _PREFIX: Final = "vault:v"
 _START: Final = re.compile(rf"{_PREFIX}([1-9][0-9]{{0,{len(str(NUMBER_MAX)) - 1}}}):")
 
 
-def split(text: str, what: str) -> tuple[int, str]:
+def split_versioned(text: str, what: str) -> tuple[int, str]:
     """Split a string into its version and base64 body. Raise BadRequest, naming `what`, if it is malformed.
 
     The version must be in canonical form: a sign, a leading zero or a space is rejected.
@@ -29,27 +29,27 @@ def split(text: str, what: str) -> tuple[int, str]:
     raise BadRequest(f"invalid {what}: version number could not be decoded")
 
 
-def join(number: int, body: str) -> str:
+def join_versioned(number: int, body: str) -> str:
     """Join a version and a base64 body in the wire format."""
     return f"{_PREFIX}{number}:{body}"
 
 
-def json_prefix(number: int) -> bytes:
+def build_json_prefix(number: int) -> bytes:
     """Return the opening quote and version prefix of a JSON string in the wire format."""
     return f'"{_PREFIX}{number}:'.encode()
 
 
-def json_text(prefix: bytes, raw: bytes) -> msgspec.Raw:
+def encode_json_string(prefix: bytes, raw: bytes) -> msgspec.Raw:
     """Encode the prefix and bytes directly as JSON, which avoids copying and scanning a string again."""
     return msgspec.Raw(b"".join((prefix, b64encode(raw), b'"')))
 
 
-def json_base64(raw: bytes) -> msgspec.Raw:
+def encode_json_base64(raw: bytes) -> msgspec.Raw:
     """Encode bytes as a JSON base64 string."""
-    return json_text(b'"', raw)
+    return encode_json_string(b'"', raw)
 
 
-def decoded(text: str | None, told: str = "") -> bytes:
+def decode_base64_field(text: str | None, told: str = "") -> bytes:
     """Decode a base64 field; a missing field gives empty bytes. Raise BadRequest with `told` as the message prefix."""
     if not text:
         return b""

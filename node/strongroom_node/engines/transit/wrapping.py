@@ -10,11 +10,23 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 from strongroom_node.engines.transit import responses, versions
-from strongroom_node.engines.transit.asymmetric import SEED_BYTES, Private, RSAVersion, public_der, public_text
+from strongroom_node.engines.transit.asymmetric import (
+    SEED_BYTES,
+    PrivateKey,
+    RSAVersion,
+    encode_public_der,
+    format_public_key,
+)
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.export import asked_versions
-from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MAX, HMAC_KEY_BYTES_MIN, KINDS, Family, Kind
-from strongroom_node.engines.transit.material import Stored
+from strongroom_node.engines.transit.export import select_versions
+from strongroom_node.engines.transit.key_types import (
+    HMAC_KEY_BYTES_MAX,
+    HMAC_KEY_BYTES_MIN,
+    KEY_TYPES,
+    KeyFamily,
+    KeyType,
+)
+from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -26,7 +38,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 WRAPPING_KEY: Final = "wrapping-key"
-WRAPPING_KIND: Final = KINDS["rsa-4096"]
+WRAPPING_KEY_TYPE: Final = KEY_TYPES["rsa-4096"]
 EPHEMERAL_BYTES: Final = 32
 WRAPPED_BYTES_MAX: Final = 16 << 10
 """Maximum size of a wrapped key. An RSA-4096 key in PKCS#8 is 2.4 KiB."""
@@ -46,7 +58,7 @@ _OAEP_HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
 }
 
 
-def oaep_hash(name: str) -> hashes.HashAlgorithm:
+def parse_oaep_hash(name: str) -> hashes.HashAlgorithm:
     """Return the OAEP hash with this name. Raises BadRequest."""
     algorithm = _OAEP_HASHES.get(name.upper())
     if algorithm is None:
@@ -54,24 +66,28 @@ def oaep_hash(name: str) -> hashes.HashAlgorithm:
     return algorithm
 
 
-def oaep(algorithm: hashes.HashAlgorithm) -> padding.OAEP:
+def build_oaep_padding(algorithm: hashes.HashAlgorithm) -> padding.OAEP:
     """Return OAEP padding that uses the same hash for the label and for MGF1."""
     return padding.OAEP(padding.MGF1(algorithm), algorithm, None)
 
 
-def wrap(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def wrap_key(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Wrap a key for the holder of an RSA private key."""
     ephemeral = random_bytes(EPHEMERAL_BYTES)
-    return target.encrypt(ephemeral, oaep(algorithm)) + keywrap.aes_key_wrap_with_padding(ephemeral, secret)
+    return target.encrypt(ephemeral, build_oaep_padding(algorithm)) + keywrap.aes_key_wrap_with_padding(
+        ephemeral, secret
+    )
 
 
-def unwrap(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def unwrap_key(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Unwrap a key, in about 3 ms. Raises BadRequest."""
     size = wrapping.kind.bits // 8
     if not size < len(blob) <= WRAPPED_BYTES_MAX:
         raise BadRequest("provided ciphertext is too short" if len(blob) <= size else "provided ciphertext is too long")
     try:
-        ephemeral = cast("rsa.RSAPrivateKey", wrapping.private()).decrypt(blob[:size], oaep(algorithm))
+        ephemeral = cast("rsa.RSAPrivateKey", wrapping.require_private_key()).decrypt(
+            blob[:size], build_oaep_padding(algorithm)
+        )
     except ValueError:
         raise BadRequest("the ephemeral key does not decrypt: wrapped for another key, or with another hash") from None
     if len(ephemeral) != EPHEMERAL_BYTES:
@@ -85,47 +101,47 @@ def unwrap(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -
 # --- key material
 
 
-def material(stored: Stored) -> bytes:
+def encode_key_material(stored: VersionRecord) -> bytes:
     """Encode a version's key for wrapping. Raise BadRequest if the version has no private key."""
     if not stored.secret:
         raise BadRequest("a version of the key does not have a private part")
-    if KINDS[stored.type].family is not Family.ED25519:
+    if KEY_TYPES[stored.type].family is not KeyFamily.ED25519:
         return stored.secret
     return ed25519.Ed25519PrivateKey.from_private_bytes(stored.secret[:SEED_BYTES]).private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
-def read_material(kind: Kind, secret: bytes) -> Stored:
+def parse_key_material(kind: KeyType, secret: bytes) -> VersionRecord:
     """Build a version record from unwrapped key material. Raise BadRequest if it is not a valid key of this type."""
-    if kind.family in {Family.AEAD, Family.HMAC}:
+    if kind.family in {KeyFamily.AEAD, KeyFamily.HMAC}:
         is_right = (
             HMAC_KEY_BYTES_MIN <= len(secret) <= HMAC_KEY_BYTES_MAX
-            if kind.family is Family.HMAC
+            if kind.family is KeyFamily.HMAC
             else len(secret) == kind.key_bytes
         )
         if not is_right:
             raise BadRequest(f"error importing key: invalid key size {len(secret)} bytes for key type {kind.name}")
-        return versions.of_raw(kind, secret)
+        return versions.build_symmetric_record(kind, secret)
     try:
         check_key_algorithm(secret)
     except ValueError:
         raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got another") from None
     try:
-        private = cast("Private", load_private_key(secret))
+        private = cast("PrivateKey", load_private_key(secret))
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing asymmetric key: not an unencrypted PKCS#8 key") from None
-    check_kind(kind, private.public_key())
+    check_key_type(kind, private.public_key())
     if isinstance(private, ed25519.Ed25519PrivateKey):
-        return versions.of_ed25519(private)
+        return versions.build_record_from_ed25519(private)
     try:
         validate_private_key(private)
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
-    return versions.of_private(kind, private)
+    return versions.build_private_key_record(kind, private)
 
 
-def read_public(kind: Kind, text: str) -> Stored:
+def parse_public_key(kind: KeyType, text: str) -> VersionRecord:
     """Build a public-only version record from a PEM public key. Raises BadRequest."""
     if not kind.signs:
         raise BadRequest("provided type does not support public_key import")
@@ -135,11 +151,11 @@ def read_public(kind: Kind, text: str) -> Stored:
         public = load_public_key(text)
     except UNREADABLE:
         raise BadRequest("error importing key: error parsing public key: not a public key in PEM") from None
-    check_kind(kind, public)
-    return versions.of_public(kind, public_der(cast("rsa.RSAPublicKey", public)))
+    check_key_type(kind, public)
+    return versions.build_public_key_record(kind, encode_public_der(cast("rsa.RSAPublicKey", public)))
 
 
-def check_kind(kind: Kind, public: object) -> None:
+def check_key_type(kind: KeyType, public: object) -> None:
     """Raise BadRequest unless a public key is of this type."""
     if isinstance(public, ed25519.Ed25519PublicKey):
         found = "ed25519"
@@ -148,7 +164,7 @@ def check_kind(kind: Kind, public: object) -> None:
         if not 3 <= public.public_numbers().e <= RSA_EXPONENT_MAX:
             raise BadRequest("error importing key: the public exponent of the RSA key is too small or too large")
     elif isinstance(public, ec.EllipticCurvePublicKey):
-        found = next((k.name for k in KINDS.values() if k.curve and k.curve.name == public.curve.name), "ecdsa")
+        found = next((k.name for k in KEY_TYPES.values() if k.curve and k.curve.name == public.curve.name), "ecdsa")
     else:
         found = "another"
     if found != kind.name:
@@ -158,17 +174,17 @@ def check_kind(kind: Kind, public: object) -> None:
 # --- paths
 
 
-def wrapping_version(engine: TransitEngine) -> RSAVersion | None:
+def get_wrapping_key(engine: TransitEngine) -> RSAVersion | None:
     """Return the mount's wrapping key, or None if it has not been generated yet."""
-    return cast("RSAVersion | None", engine.view.get_checked(WRAPPING_KEY, versions.open_version))
+    return cast("RSAVersion | None", engine.view.get_checked(WRAPPING_KEY, versions.load_version))
 
 
 async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Response | None:
     """Return the mount's public wrapping key, generating the key on the first request."""
-    version = wrapping_version(engine)
+    version = get_wrapping_key(engine)
     if version is None:
         engine.require_active()
-        stored = await engine.generate(WRAPPING_KIND)
+        stored = await engine.generate_material(WRAPPING_KEY_TYPE)
         with engine.view.transaction() as tx:
             packed = tx.get(WRAPPING_KEY) or versions.encode(stored)
             tx.put(WRAPPING_KEY, packed)
@@ -176,21 +192,23 @@ async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Respons
         stored = versions.decode(packed)
     else:
         stored = version.stored
-    return Response(data={"public_key": public_text(stored)})
+    return Response(data={"public_key": format_public_key(stored)})
 
 
-async def wrapped_export(engine: TransitEngine, request: Request) -> Response | None:
+async def export_wrapped(engine: TransitEngine, request: Request) -> Response | None:
     """Export versions of the source key, wrapped for the destination key."""
-    fields, algorithm = request.fields, oaep_hash(request.get("hash"))
-    target = engine.usable(fields["destination"], "no such destination key to export to")
-    key = engine.usable(fields["source"], "no such source key for export")
-    if target.kind.family is not Family.RSA:
+    fields, algorithm = request.fields, parse_oaep_hash(request.get("hash"))
+    target = engine.require_usable_key(fields["destination"], "no such destination key to export to")
+    key = engine.require_usable_key(fields["source"], "no such source key for export")
+    if target.kind.family is not KeyFamily.RSA:
         raise BadRequest(f"key wrapping is not supported for key type {target.type}")
     if not key.exportable:
         raise BadRequest("key is not exportable")
-    public = cast("rsa.RSAPublicKey", cast("RSAVersion", engine.version(target, target.latest)).public())
-    numbers = asked_versions(key, cast("str | None", fields.get("version")))
-    secrets = [(number, material(engine.stored(key, number))) for number in numbers]
+    public = cast(
+        "rsa.RSAPublicKey", cast("RSAVersion", engine.get_version(target, target.latest_version)).get_public_key()
+    )
+    numbers = select_versions(key, cast("str | None", fields.get("version")))
+    secrets = [(number, encode_key_material(engine.read_version_record(key, number))) for number in numbers]
     wrapped = await engine.system.run_blocking(_wrap_versions, public, secrets, algorithm)
     return Response(data={"name": fields["source"], "type": key.type, "keys": wrapped})
 
@@ -198,7 +216,7 @@ async def wrapped_export(engine: TransitEngine, request: Request) -> Response | 
 def _wrap_versions(
     target: rsa.RSAPublicKey, secrets: list[tuple[int, bytes]], algorithm: hashes.HashAlgorithm
 ) -> dict[str, str]:
-    return {str(number): encode_base64(wrap(target, secret, algorithm)) for number, secret in secrets}
+    return {str(number): encode_base64(wrap_key(target, secret, algorithm)) for number, secret in secrets}
 
 
 _BYOK_FIELDS: Final[dict[str, Field]] = {
@@ -219,14 +237,14 @@ PATHS = (
     Path(
         "byok-export/{destination}/{source}",
         fields=_BYOK_FIELDS,
-        read=wrapped_export,
+        read=export_wrapped,
         answer=responses.EXPORT,
         help="Export a key, wrapped for another.",
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",
         fields={**_BYOK_FIELDS, "version": Text("Number of a version, or latest.")},
-        read=wrapped_export,
+        read=export_wrapped,
         answer=responses.EXPORT,
         help="Export one version of a key, wrapped for another.",
     ),

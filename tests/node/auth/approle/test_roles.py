@@ -99,6 +99,6 @@ async def test_names_that_could_mean_something_in_a_policy_do_not_exist(roles, n
 
 async def test_nothing_shows_the_key_of_the_hashes(roles):
     await roles.role()
-    role = roles.engine.role("web")
+    role = roles.engine.get_role("web")
     assert "hash_key" not in repr(role)
     assert "hash_key" not in await roles.body("read", "role/web")

@@ -37,7 +37,7 @@ async def test_an_accessor_of_one_role_is_nothing_in_another(roles):
     await roles.role()
     await roles.role("other")
     made = await roles.body("update", "role/web/secret-id")
-    folder = roles.engine.role("web").folder
+    folder = roles.engine.get_role("web").folder
     for accessor in (made["secret_id_accessor"], f"../{folder}/{made['secret_id_accessor']}", "", "/"):
         with pytest.raises((NotFound, BadRequest)):
             await roles.request("update", "role/other/secret-id-accessor/destroy", {"secret_id_accessor": accessor})

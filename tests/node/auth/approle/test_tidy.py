@@ -7,7 +7,7 @@ from strongroom_node.auth.approle import ENGINE, tidy
 
 @pytest.fixture(autouse=True)
 def _small_pages(monkeypatch):
-    monkeypatch.setattr(tidy, "PAGE", 2)
+    monkeypatch.setattr(tidy, "PAGE_SIZE", 2)
 
 
 def left(roles):

@@ -5,8 +5,8 @@ import json
 import pytest
 from support.moto import ANYBODY, encoded, proof
 
-from strongroom_node.auth.aws.caller import STS, read_request
-from strongroom_node.auth.aws.engine import Client
+from strongroom_node.auth.aws.caller import STS, parse_signed_request
+from strongroom_node.auth.aws.engine import ClientConfig
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
 
@@ -19,7 +19,7 @@ def headers_of(given):
 
 def test_what_is_sent_is_what_was_signed():
     given = proof(ANYBODY, **{ID: "vault.test"})
-    sent = read_request(given, Client(iam_server_id_header_value="vault.test"))
+    sent = parse_signed_request(given, ClientConfig(iam_server_id_header_value="vault.test"))
     assert (sent.url, sent.body) == (STS, b"Action=GetCallerIdentity&Version=2011-06-15")
     assert sent.headers == {name.lower(): value for name, value in headers_of(given).items()}
 
@@ -27,9 +27,9 @@ def test_what_is_sent_is_what_was_signed():
 def test_headers_come_in_three_forms():
     given = proof(ANYBODY)
     plain = headers_of(given)
-    first = read_request(given, Client())
+    first = parse_signed_request(given, ClientConfig())
     for form in (plain, {name: [value] for name, value in plain.items()}, json.dumps(plain)):
-        assert read_request({**given, "iam_request_headers": form}, Client()) == first
+        assert parse_signed_request({**given, "iam_request_headers": form}, ClientConfig()) == first
 
 
 def test_what_was_not_signed_is_not_sent():
@@ -40,13 +40,13 @@ def test_what_was_not_signed_is_not_sent():
         "Cookie": "a=b",
         "Transfer-Encoding": "chunked",
     }
-    sent = read_request({**given, "iam_request_headers": {**headers_of(given), **more}}, Client())
-    assert sent == read_request(given, Client())
+    sent = parse_signed_request({**given, "iam_request_headers": {**headers_of(given), **more}}, ClientConfig())
+    assert sent == parse_signed_request(given, ClientConfig())
 
 
 def refused(given, client=None, **changes):
     with pytest.raises(BadRequest) as caught:
-        read_request({**given, **changes}, client or Client())
+        parse_signed_request({**given, **changes}, client or ClientConfig())
     return caught.value.messages[0]
 
 
@@ -98,22 +98,24 @@ def test_a_host_header_that_leads_elsewhere():
 
 def test_where_it_goes_is_the_operators_choice():
     given = proof(ANYBODY, url="https://sts.eu-west-1.amazonaws.com/", region="eu-west-1")
-    assert read_request(given, Client()).url == STS
-    assert read_request(given, Client(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
-    assert read_request(proof(ANYBODY, url="https://proxy.test/"), Client(sts_endpoint="https://proxy.test"))
-    follows = Client(use_sts_region_from_client=True)
-    assert read_request(given, follows).url == "https://sts.eu-west-1.amazonaws.com"
+    assert parse_signed_request(given, ClientConfig()).url == STS
+    assert parse_signed_request(given, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
+    assert parse_signed_request(
+        proof(ANYBODY, url="https://proxy.test/"), ClientConfig(sts_endpoint="https://proxy.test")
+    )
+    follows = ClientConfig(use_sts_region_from_client=True)
+    assert parse_signed_request(given, follows).url == "https://sts.eu-west-1.amazonaws.com"
     china = proof(ANYBODY, url="https://sts.cn-north-1.amazonaws.com.cn/", region="cn-north-1")
-    assert read_request(china, follows).url == "https://sts.cn-north-1.amazonaws.com.cn"
+    assert parse_signed_request(china, follows).url == "https://sts.cn-north-1.amazonaws.com.cn"
     sovereign = proof(ANYBODY, url="https://sts.eusc-de-east-1.amazonaws.eu/", region="eusc-de-east-1")
-    assert read_request(sovereign, follows).url == "https://sts.eusc-de-east-1.amazonaws.eu"
-    assert read_request(sovereign, Client(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
+    assert parse_signed_request(sovereign, follows).url == "https://sts.eusc-de-east-1.amazonaws.eu"
+    assert parse_signed_request(sovereign, ClientConfig(sts_endpoint="https://proxy.test")).url == "https://proxy.test"
     for region in ("s3", "x/../y", "eu-west-1.attacker.test#", "us-east"):
         assert "Authorization" in refused(proof(ANYBODY, region=region), follows)
 
 
 def test_a_request_for_another_server_is_no_proof():
-    client = Client(iam_server_id_header_value="prod.test")
+    client = ClientConfig(iam_server_id_header_value="prod.test")
     assert "missing header" in refused(proof(ANYBODY), client)
     assert "another server" in refused(proof(ANYBODY, **{ID: "dev.test"}), client)
     given = proof(ANYBODY)
@@ -130,7 +132,10 @@ def test_a_request_for_another_server_is_no_proof():
 def test_headers_that_may_not_be_signed():
     given = proof(ANYBODY, Accept="application/json")
     assert "invalid request header: accept" in refused(given)
-    assert read_request(given, Client(allowed_sts_header_values=("Accept",))).headers["accept"] == "application/json"
+    assert (
+        parse_signed_request(given, ClientConfig(allowed_sts_header_values=("Accept",))).headers["accept"]
+        == "application/json"
+    )
     given = proof(ANYBODY, **{"Content-Type": "application/x-amz-json-1.1"})
     assert "Content-Type" in refused(given)
 

@@ -13,8 +13,8 @@ async def test_the_secret_key_is_never_shown(bare):
     await bare.request("update", "config/client", {"iam_server_id_header_value": "vault.test"})
     shown = await bare.body("read", "config/client")
     assert (shown["access_key"], shown["sts_region"], shown["max_retries"]) == ("AK", "eu-west-1", -1)
-    assert "s3cret" not in f"{shown}{bare.engine.client()}"
-    assert bare.engine.client().secret_key == "s3cret"
+    assert "s3cret" not in f"{shown}{bare.engine.get_client_config()}"
+    assert bare.engine.get_client_config().secret_key == "s3cret"
     await bare.request("delete", "config/client")
     assert await bare.request("read", "config/client") is None
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.auth.aws import ENGINE
-from strongroom_node.auth.aws.tags import Tag
+from strongroom_node.auth.aws.tags import RoleTag
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -164,7 +164,7 @@ async def test_tags_say_what_an_instance_gets(ec2, instance, aws):
     await refused(ec2, wrapped(document(instance)), "signature verification", nonce="n")
     with pytest.raises(BadRequest, match="verify the role tag"):
         await ec2.request("update", f"roletag-denylist/{forged}")
-    keyless = base64.b64encode(Tag(role="unknown").write(b"", "n").encode()).decode()
+    keyless = base64.b64encode(RoleTag(role="unknown").serialize(b"", "n").encode()).decode()
     with pytest.raises(BadRequest, match="verify the role tag"):
         await ec2.request("update", f"roletag-denylist/{keyless}")
 

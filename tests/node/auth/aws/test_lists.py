@@ -1,23 +1,23 @@
 """Entries that end by time."""
 
 from strongroom_node.auth.aws import ENGINE
-from strongroom_node.auth.aws.lists import BUFFER_SECONDS, INSTANCES, PAGE, Entry, entry_of, put_entry
+from strongroom_node.auth.aws.lists import INSTANCES, PAGE_SIZE, SAFETY_BUFFER_SECONDS, ListEntry, load_entry, put_entry
 
 
 async def put(mount, name, expires):
     with mount.view.transaction() as tx:
-        put_entry(tx, INSTANCES, name, Entry(created=0, expires=expires))
+        put_entry(tx, INSTANCES, name, ListEntry(created=0, expires=expires))
     await tx.commit()
 
 
 async def test_what_ended_is_removed_after_a_while(bare):
     start = bare.clock()
-    for number in range(PAGE + 5):
+    for number in range(PAGE_SIZE + 5):
         await put(bare, f"i-{number}", start + 10)
     await put(bare, "i-0", start + 20)  # it logged in again
-    bare.clock.advance(BUFFER_SECONDS + 9)
+    bare.clock.advance(SAFETY_BUFFER_SECONDS + 9)
     await ENGINE.periodic(bare.engine)
-    assert len((await bare.body("list", INSTANCES))["keys"]) == PAGE + 5
+    assert len((await bare.body("list", INSTANCES))["keys"]) == PAGE_SIZE + 5
     bare.clock.advance(2)
     await ENGINE.periodic(bare.engine)
     assert await bare.body("list", INSTANCES) == {"keys": ["i-0"]}
@@ -32,10 +32,10 @@ async def test_tidying_may_be_left_to_the_operator(bare):
     )
     assert await bare.body("read", path) == {"disable_periodic_tidy": True, "safety_buffer": 3600}
     await put(bare, "i-0", bare.clock() + 10)
-    bare.clock.advance(BUFFER_SECONDS * 2)
+    bare.clock.advance(SAFETY_BUFFER_SECONDS * 2)
     await ENGINE.periodic(bare.engine)
-    assert entry_of(bare.view, INSTANCES, "i-0")
+    assert load_entry(bare.view, INSTANCES, "i-0")
     await bare.request("update", f"tidy/{INSTANCES}", {"safety_buffer": "1h"})
-    assert entry_of(bare.view, INSTANCES, "i-0") is None
+    assert load_entry(bare.view, INSTANCES, "i-0") is None
     await bare.request("delete", path)
     assert await bare.request("read", path) is None

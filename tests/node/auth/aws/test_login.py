@@ -41,7 +41,7 @@ async def test_a_user_is_bound_by_its_id(mount, aws):
     answer = await login(mount, ann)
     assert (answer.token.policies, answer.display_name) == (("p",), "ann")
     assert answer.metadata == answer.alias_metadata == {"account_id": "123456789012", "auth_type": "iam"}
-    assert (answer.alias, answer.records) == (mount.engine.role("r").role_id, ("role/r",))
+    assert (answer.alias, answer.records) == (mount.engine.get_role("r").role_id, ("role/r",))
     with pytest.raises(PermissionDenied, match="does not belong"):
         await login(mount, aws.make_user("bob", "/team/"))
     aws.call("iam", "DeleteAccessKey", UserName="ann", AccessKeyId=ann.access_key)

@@ -10,8 +10,8 @@ from cryptography import x509
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.auth.aws.documents import COMMERCIAL, load
-from strongroom_node.auth.aws.pkcs7 import is_signed, verified_content
+from strongroom_node.auth.aws.documents import COMMERCIAL, load_certificate
+from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
 
 MADE = json.loads((Path(__file__).parents[3] / "vectors" / "pkcs7.json").read_text())
 CONTENT = MADE["content"].encode()
@@ -25,10 +25,10 @@ VECTORS = {
 def test_only_trusted_certificates_count(name):
     data, certificate = VECTORS[name]
     others = [other for kind, (_, other) in VECTORS.items() if kind != name]
-    assert verified_content(data, [*others, certificate]) == CONTENT
+    assert verify_signed_data(data, [*others, certificate]) == CONTENT
     for trusted in (others, []):  # the signer's own certificate is inside the data
         with pytest.raises(ValueError, match="verify"):
-            verified_content(data, trusted)
+            verify_signed_data(data, trusted)
 
 
 @settings(max_examples=300)
@@ -38,7 +38,7 @@ def test_no_change_gives_other_content(name, at, flipped, is_cut):
     at %= len(data)
     changed = data[:at] if is_cut else data[:at] + bytes([data[at] ^ flipped]) + data[at + 1 :]
     with suppress(ValueError, IndexError):
-        assert verified_content(changed, [certificate]) == CONTENT  # what is not covered by the signature may change
+        assert verify_signed_data(changed, [certificate]) == CONTENT  # what is not covered by the signature may change
 
 
 @pytest.mark.parametrize(
@@ -46,10 +46,10 @@ def test_no_change_gives_other_content(name, at, flipped, is_cut):
 )
 def test_what_is_no_signed_data(data):
     with pytest.raises((ValueError, IndexError)):
-        verified_content(data, [certificate for _, certificate in VECTORS.values()])
+        verify_signed_data(data, [certificate for _, certificate in VECTORS.values()])
 
 
 def test_the_certificate_that_comes_along_is_as_aws_made_it():
-    certificate = load(COMMERCIAL)
+    certificate = load_certificate(COMMERCIAL)
     algorithm = certificate.signature_hash_algorithm
-    assert is_signed(certificate, certificate.signature, certificate.tbs_certificate_bytes, algorithm)
+    assert is_signed_by(certificate, certificate.signature, certificate.tbs_certificate_bytes, algorithm)

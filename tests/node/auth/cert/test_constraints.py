@@ -4,7 +4,7 @@ import pytest
 from cryptography import x509
 from support.certificates import unknown
 
-from strongroom_node.auth.cert.constraints import allows, extension_texts
+from strongroom_node.auth.cert.constraints import decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.records import Role
 
 NAMES = [
@@ -41,25 +41,27 @@ def leaf(authority):
 )
 def test_patterns(leaf, field, right, wrong):
     for pattern in right:
-        assert allows(Role(certificate="", **{field: (pattern,)}), leaf), pattern
+        assert satisfies_constraints(Role(certificate="", **{field: (pattern,)}), leaf), pattern
     for pattern in wrong:
-        assert not allows(Role(certificate="", **{field: (pattern,)}), leaf), pattern
+        assert not satisfies_constraints(Role(certificate="", **{field: (pattern,)}), leaf), pattern
 
 
 def test_one_pattern_is_enough_but_every_extension_counts(leaf):
-    assert allows(Role(certificate="", allowed_common_names=("bob", "ann")), leaf)
-    assert not allows(Role(certificate="", allowed_common_names=("ann",), allowed_dns_sans=("ann",)), leaf)
-    assert not allows(Role(certificate="", required_extensions=("1.2.3.4:*", "1.2.3.9:*")), leaf)
+    assert satisfies_constraints(Role(certificate="", allowed_common_names=("bob", "ann")), leaf)
+    assert not satisfies_constraints(
+        Role(certificate="", allowed_common_names=("ann",), allowed_dns_sans=("ann",)), leaf
+    )
+    assert not satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:*", "1.2.3.9:*")), leaf)
 
 
 def test_extensions_as_text(leaf):
-    texts = extension_texts(leaf)
+    texts = decode_extensions(leaf)
     assert (texts["1.2.3.4"], texts["1.2.3.5"], texts["2.5.29.17"]) == ("blue team", "", "")
 
 
 @pytest.mark.parametrize("value", [b"", b"\x0c", b"\x0c\x05ab", b"\x0c\x02ab!", b"\x0c\x01\xff", b"\x13\x01\xff"])
 def test_broken_texts_are_none(authority, value):
     leaf = authority.issue(extensions=[unknown("1.2.3.4", value)]).certificate
-    assert extension_texts(leaf)["1.2.3.4"] == ""
-    assert allows(Role(certificate="", required_extensions=("1.2.3.4:",)), leaf)
-    assert not allows(Role(certificate="", required_extensions=("1.2.3.4:a*",)), leaf)
+    assert decode_extensions(leaf)["1.2.3.4"] == ""
+    assert satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:",)), leaf)
+    assert not satisfies_constraints(Role(certificate="", required_extensions=("1.2.3.4:a*",)), leaf)

@@ -149,7 +149,7 @@ async def test_lists_that_are_none(cert, authority):
         with pytest.raises(BadRequest, match=told):
             await cert.request("update", "crls/one", given)
     assert await cert.request("list", "crls")
-    assert not cert.engine.revocation_lists()
+    assert not cert.engine.load_crls()
 
 
 async def test_a_list_that_is_fetched_again(cert, authority, server):
@@ -238,4 +238,4 @@ async def test_a_list_that_is_deleted_while_it_is_fetched_stays_so(cert, authori
     monkeypatch.setattr(revocation, "_fetch", slow)
     await ENGINE.periodic(cert.engine)
     assert len(server.asked) == 2
-    assert not cert.engine.revocation_lists()
+    assert not cert.engine.load_crls()

@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.auth.jwt import claims
-from strongroom_node.auth.jwt.claims import Expected
+from strongroom_node.auth.jwt.claims import ExpectedClaims
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.errors import BadRequest
 
@@ -51,36 +51,36 @@ def role(**given):
 )
 def test_a_token_has_its_time(times, leeways, told):
     if not told:
-        claims.check(times, Expected(), role(**leeways), NOW)
+        claims.validate_claims(times, ExpectedClaims(), role(**leeways), NOW)
         return
     with pytest.raises(BadRequest, match=told):
-        claims.check(times, Expected(), role(**leeways), NOW)
+        claims.validate_claims(times, ExpectedClaims(), role(**leeways), NOW)
 
 
 @pytest.mark.parametrize(
     ("expected", "told"),
     [
-        (Expected("https://issuer", "ann", ("other", "vault")), ""),
-        (Expected("https://issuer/", "", ("vault",)), "issuer"),
-        (Expected("", "ANN", ("vault",)), "subject"),
-        (Expected("", "", ("Vault", "vaul")), "audience"),
-        (Expected(), "no audiences bound"),
+        (ExpectedClaims("https://issuer", "ann", ("other", "vault")), ""),
+        (ExpectedClaims("https://issuer/", "", ("vault",)), "issuer"),
+        (ExpectedClaims("", "ANN", ("vault",)), "subject"),
+        (ExpectedClaims("", "", ("Vault", "vaul")), "audience"),
+        (ExpectedClaims(), "no audiences bound"),
     ],
 )
 @pytest.mark.parametrize("audience", ["vault", ["x", "vault"]])
 def test_a_token_is_from_somebody_about_somebody_for_somebody(expected, told, audience):
     said = {"iss": "https://issuer", "sub": "ann", "aud": audience, "exp": NOW + 9}
     if not told:
-        claims.check(said, expected, role(), NOW)
+        claims.validate_claims(said, expected, role(), NOW)
         return
     with pytest.raises(BadRequest, match=told):
-        claims.check(said, expected, role(), NOW)
+        claims.validate_claims(said, expected, role(), NOW)
 
 
 @pytest.mark.parametrize("said", [{}, {"iss": None}, {"iss": ["https://issuer"]}, {"iss": "https://issuer", "aud": {}}])
 def test_claims_that_are_missing_or_of_another_kind(said):
     with pytest.raises(BadRequest, match="claim"):
-        claims.check({"exp": NOW + 9, **said}, Expected("https://issuer", "", ("vault",)), role(), NOW)
+        claims.validate_claims({"exp": NOW + 9, **said}, ExpectedClaims("https://issuer", "", ("vault",)), role(), NOW)
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_claims_that_are_missing_or_of_another_kind(said):
     ],
 )
 def test_claims_are_found_by_name_or_pointer(name, value):
-    assert claims.find(SAID, name) == value
+    assert claims.find_claim(SAID, name) == value
 
 
 @pytest.mark.parametrize(
@@ -123,25 +123,25 @@ def test_claims_are_found_by_name_or_pointer(name, value):
 def test_bound_claims(kind, bound, told):
     wanted = role(bound_claims=bound, bound_claims_type=kind)
     if not told:
-        claims.check_bound(SAID, wanted)
+        claims.check_bound_claims(SAID, wanted)
         return
     with pytest.raises(BadRequest, match=told):
-        claims.check_bound(SAID, wanted)
+        claims.check_bound_claims(SAID, wanted)
 
 
 def test_what_a_login_gives():
     given = role(groups_claim="groups", claim_mappings={"/org/team": "team", "absent": "x", "project": "p"})
-    answer = claims.login(SAID, "dev", given)
+    answer = claims.build_login(SAID, "dev", given)
     assert (answer.display_name, answer.alias, answer.groups) == ("ann", "ann", ["dev", "ops"])
     assert answer.metadata == answer.alias_metadata == {"role": "dev", "team": "core", "p": "alpha"}
     odd = role(claim_mappings={name: name for name in ("verified", "level", "aud")})
     said = {**SAID, "verified": True, "level": 3, "aud": ["a", "b"]}
-    found = claims.login(said, "dev", odd).metadata
+    found = claims.build_login(said, "dev", odd).metadata
     assert found == {"role": "dev", "verified": "true", "level": "3", "aud": '["a","b"]'}
     pointed = role(user_claim="/org/team", user_claim_json_pointer=True)
-    assert claims.login(SAID, "dev", pointed).alias == "core"
+    assert claims.build_login(SAID, "dev", pointed).alias == "core"
     named = role(user_claim="https://a.test/email", user_claim_json_pointer=True)
-    assert claims.login({**SAID, "https://a.test/email": "ann@a.test"}, "dev", named).alias == "ann@a.test"
+    assert claims.build_login({**SAID, "https://a.test/email": "ann@a.test"}, "dev", named).alias == "ann@a.test"
 
 
 @pytest.mark.parametrize(
@@ -157,7 +157,7 @@ def test_what_a_login_gives():
 )
 def test_claims_that_make_no_login(given, told):
     with pytest.raises(BadRequest, match=told):
-        claims.login(SAID, "dev", role(**given))
+        claims.build_login(SAID, "dev", role(**given))
 
 
 def test_groups_as_one_text():
@@ -166,4 +166,4 @@ def test_groups_as_one_text():
         ("secureauth", "a b,c", ["a b", "c"]),
         ("ibmisam", "a b", ["a", "b"]),
     ):
-        assert claims.login({"sub": "x", "g": text}, "dev", role(groups_claim="g"), provider).groups == groups
+        assert claims.build_login({"sub": "x", "g": text}, "dev", role(groups_claim="g"), provider).groups == groups

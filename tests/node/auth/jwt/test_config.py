@@ -21,7 +21,7 @@ async def test_a_write_replaces_the_whole(mount):
 
 
 async def test_nothing_shows_secrets(people):
-    config = people.engine.issuer().config
+    config = people.engine.require_issuer().config
     shown = repr(config) + str(await people.body("read", "config"))
     assert config.oidc_client_secret not in shown
     assert "state_key" not in shown

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from strongroom_node.auth.jwt import ENGINE
-from strongroom_node.auth.jwt.engine import Issuer
-from strongroom_node.auth.jwt.provider_cache import FRESH_SECONDS, PAUSE_SECONDS
+from strongroom_node.auth.jwt.engine import TokenIssuer
+from strongroom_node.auth.jwt.provider_cache import CACHE_TTL_SECONDS, REFRESH_INTERVAL_SECONDS_MIN
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -25,14 +25,14 @@ async def test_a_login(issued, provider):
 
 
 async def test_a_role_that_changes_while_the_provider_is_asked_lets_nobody_in(issued, provider, monkeypatch):
-    real = Issuer.claims
+    real = TokenIssuer.verify_token
 
     async def slow(*asked):
         found = await real(*asked)
         await issued.request("update", "role/dev", {"role_type": "jwt", "token_policies": "fewer"})
         return found
 
-    monkeypatch.setattr(Issuer, "claims", slow)
+    monkeypatch.setattr(TokenIssuer, "verify_token", slow)
     with pytest.raises(BadRequest, match="changed during the login"):
         await issued.login(provider.sign())
     monkeypatch.undo()
@@ -43,12 +43,12 @@ async def test_keys_change_in_mid_flight(issued, provider):
     old = provider.sign()
     await issued.login(old)
     provider.keys = provider.shown = [*provider.keys, provider.new_key()]
-    issued.clock.advance(PAUSE_SECONDS)
+    issued.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     logins = await asyncio.gather(*(issued.login(token) for token in [old, provider.sign()] * 5))
     assert len(logins) == 10
     assert provider.asked == ["/jwks"] * 2
     provider.shown = provider.keys[1:]
-    issued.clock.advance(FRESH_SECONDS)
+    issued.clock.advance(CACHE_TTL_SECONDS)
     assert await issued.login(provider.sign())
     with pytest.raises(BadRequest, match="no known key"):
         await issued.login(old)
@@ -65,7 +65,9 @@ async def test_made_up_keys_do_not_flood_the_provider(issued, provider):
 
 
 async def test_a_provider_that_is_away_is_told_as_such(issued, provider, monkeypatch):
-    monkeypatch.setattr(issued.engine.issuer().provider._config.__class__, "jwks_url", "https://127.0.0.1:1/jwks")
+    monkeypatch.setattr(
+        issued.engine.require_issuer().provider._config.__class__, "jwks_url", "https://127.0.0.1:1/jwks"
+    )
     with pytest.raises(UpstreamFailed, match="the provider cannot be asked"):
         await issued.login(provider.sign())
 

@@ -9,7 +9,7 @@ import pytest
 from support.reach import reach_only
 
 from strongroom_node.auth.jwt import ENGINE, state
-from strongroom_node.auth.jwt.engine import Issuer
+from strongroom_node.auth.jwt.engine import TokenIssuer
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.path import Where
 from strongroom_storage.errors import NotActive
@@ -51,13 +51,13 @@ async def test_a_login_ends_once(people, provider, takes_codes_twice):
 
 
 async def test_a_role_that_goes_while_the_provider_is_asked_lets_nobody_in(people, provider, monkeypatch):
-    back, real = provider.browse(await people.begin()), Issuer.claims
+    back, real = provider.browse(await people.begin()), TokenIssuer.verify_token
 
     async def slow(*asked):
         await people.request("delete", "role/people")
         return await real(*asked)
 
-    monkeypatch.setattr(Issuer, "claims", slow)
+    monkeypatch.setattr(TokenIssuer, "verify_token", slow)
     with pytest.raises(BadRequest, match="changed during the login"):
         await people.finish(back)
 
@@ -68,7 +68,7 @@ async def test_beginning_leaves_nothing_behind(people, provider):
     assert people.view.walk() == before
     await people.finish(back)
     assert len(people.view.walk()) == len(before) + 1
-    people.clock.advance(state.LOGIN_SECONDS_MAX)
+    people.clock.advance(state.STATE_TTL_SECONDS)
     await ENGINE.periodic(people.engine)
     assert people.view.walk() == before
 
@@ -92,7 +92,7 @@ async def test_a_state_is_ours_and_of_today(people, provider):
     for forged in ("", "x", text[:-2], first, later, "A" * 10_000, "\ud800"):
         with pytest.raises(BadRequest, match="Expired or missing OAuth state"):
             await people.finish({**back, "state": forged})
-    people.clock.advance(state.LOGIN_SECONDS_MAX)
+    people.clock.advance(state.STATE_TTL_SECONDS)
     with pytest.raises(BadRequest, match="Expired or missing OAuth state"):
         await people.finish(back)
 

@@ -5,7 +5,12 @@ import asyncio
 import pytest
 from support.mounted import Clock
 
-from strongroom_node.auth.jwt.provider_cache import FRESH_SECONDS, KEPT_SECONDS, PAUSE_SECONDS, Remembered
+from strongroom_node.auth.jwt.provider_cache import (
+    CACHE_TTL_SECONDS,
+    REFRESH_INTERVAL_SECONDS_MIN,
+    STALE_SECONDS_MAX,
+    ProviderCache,
+)
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebFailed
 
@@ -13,7 +18,7 @@ from strongroom_node.sdk.web import WebFailed
 class Provider:
     def __init__(self):
         self.clock, self.asked, self.is_away = Clock(), 0, False
-        self.known = Remembered(self.answer, self.clock)
+        self.known = ProviderCache(self.answer, self.clock)
 
     async def answer(self):
         self.asked += 1
@@ -30,26 +35,26 @@ def provider():
 
 async def test_a_crowd_asks_once(provider):
     assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [1] * 50
-    provider.clock.advance(PAUSE_SECONDS)
+    provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     assert await asyncio.gather(*(provider.known.get(lambda _: False) for _ in range(50))) == [2] * 50
 
 
 async def test_an_answer_is_good_for_a_while(provider):
-    for seconds, expected in ((0, 1), (FRESH_SECONDS - 1, 1), (1, 2)):
+    for seconds, expected in ((0, 1), (CACHE_TTL_SECONDS - 1, 1), (1, 2)):
         provider.clock.advance(seconds)
         assert await provider.known.get() == expected
 
 
 async def test_a_crowd_after_a_long_silence_waits_for_the_answer(provider):
     await provider.known.get()
-    provider.clock.advance(KEPT_SECONDS)
+    provider.clock.advance(STALE_SECONDS_MAX)
     assert await asyncio.gather(*(provider.known.get() for _ in range(50))) == [2] * 50
 
 
 async def test_a_provider_that_is_away(provider):
     await provider.known.get()
     provider.is_away = True
-    provider.clock.advance(KEPT_SECONDS - 1)
+    provider.clock.advance(STALE_SECONDS_MAX - 1)
     assert await provider.known.get() == 1
     provider.clock.advance(1)
     with pytest.raises(UpstreamFailed, match="cannot connect"):
@@ -57,5 +62,5 @@ async def test_a_provider_that_is_away(provider):
     provider.is_away = False
     with pytest.raises(UpstreamFailed):
         await provider.known.get()
-    provider.clock.advance(PAUSE_SECONDS)
+    provider.clock.advance(REFRESH_INTERVAL_SECONDS_MIN)
     assert await provider.known.get()

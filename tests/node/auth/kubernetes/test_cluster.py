@@ -6,8 +6,8 @@ import pytest
 from support.fake_kubernetes import AUDIENCE, REVIEWER, running_cluster_api
 from support.upstream import RECORDINGS, running_upstream
 
-from strongroom_node.auth.kubernetes.account import Account
-from strongroom_node.auth.kubernetes.cluster import connect, review
+from strongroom_node.auth.kubernetes.account import ServiceAccount
+from strongroom_node.auth.kubernetes.cluster import connect, review_token
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 
@@ -19,26 +19,26 @@ def known(request):
     """An address, and a token that is good there, with its account."""
     if request.param == "ours":
         with running_cluster_api() as fake:
-            yield fake.address, fake.token(), Account("prod", "web", "u-1", audiences=(AUDIENCE,))
+            yield fake.address, fake.token(), ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
         return
     if not FIXTURES.exists():
         pytest.skip(f"no recorded answers at {RECORDINGS}")
     with running_upstream() as address:
         token, account = next(iter(json.loads(FIXTURES.read_text())["good"].items()))
-        yield f"{address}/k8s", token, Account(*account, audiences=(AUDIENCE,))
+        yield f"{address}/k8s", token, ServiceAccount(*account, audiences=(AUDIENCE,))
 
 
 async def test_reviews(known):
     address, token, account = known
     with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "")
-    await review(with_reviewer, token, account, "")
-    await review(with_reviewer, token, account, AUDIENCE)
-    await review(connect(Config(host=address, is_local_allowed=False), token), token, account, "")
+    await review_token(with_reviewer, token, account, "")
+    await review_token(with_reviewer, token, account, AUDIENCE)
+    await review_token(connect(Config(host=address, is_local_allowed=False), token), token, account, "")
     with pytest.raises(PermissionDenied):
-        await review(with_reviewer, "unknown", account, "")
+        await review_token(with_reviewer, "unknown", account, "")
     with pytest.raises(PermissionDenied):
-        await review(with_reviewer, token, Account("prod", "job", account.uid), "")
+        await review_token(with_reviewer, token, ServiceAccount("prod", "job", account.uid), "")
     with pytest.raises(PermissionDenied):
-        await review(connect(Config(host=address, is_local_allowed=False), "unknown"), "unknown", account, "")
+        await review_token(connect(Config(host=address, is_local_allowed=False), "unknown"), "unknown", account, "")
     with pytest.raises(UpstreamFailed):
-        await review(connect(Config(host=address, reviewer="old"), ""), token, account, "")
+        await review_token(connect(Config(host=address, reviewer="old"), ""), token, account, "")

@@ -4,7 +4,7 @@ import pytest
 from support.fake_kubernetes import public_pem
 from support.mounted import json_of
 
-from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX, base_of
+from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX, build_base_url
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -13,7 +13,7 @@ async def test_the_reviewers_token_is_never_shown(mount):
     await mount.request("update", "config", given)
     shown = json_of(await mount.request("read", "config"))
     assert (shown["token_reviewer_jwt_set"], shown["pem_keys"]) == (True, [public_pem()])
-    assert "s3cret" not in f"{shown}{mount.engine.config()}"
+    assert "s3cret" not in f"{shown}{mount.engine.get_config()}"
 
 
 async def test_a_write_replaces_everything(mount):
@@ -47,6 +47,6 @@ async def test_what_is_refused(mount, given, told):
 
 
 def test_a_host_alone_means_https():
-    assert base_of("k.test") == "https://k.test"
-    assert base_of("10.0.0.1:6443") == "https://10.0.0.1:6443"
-    assert base_of("http://k.test/api/") == "http://k.test/api"
+    assert build_base_url("k.test") == "https://k.test"
+    assert build_base_url("10.0.0.1:6443") == "https://10.0.0.1:6443"
+    assert build_base_url("http://k.test/api/") == "http://k.test/api"

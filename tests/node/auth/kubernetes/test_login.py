@@ -31,13 +31,13 @@ async def refused(mount, token, role="web", told="permission denied"):
 
 
 async def test_a_role_that_goes_while_the_cluster_is_asked_lets_nobody_in(mount, cluster, monkeypatch):
-    real = login_module.review
+    real = login_module.review_token
 
     async def slow(*asked):
         await real(*asked)
         await mount.request("delete", "role/web")
 
-    monkeypatch.setattr(login_module, "review", slow)
+    monkeypatch.setattr(login_module, "review_token", slow)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(mount, cluster.token())
 
@@ -224,7 +224,7 @@ async def test_addresses_are_bound_first(mount, cluster):
 
 async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
     """The configured one, else that of the pod as it is now, else the caller's own."""
-    monkeypatch.setattr(cluster_module, "POD_FOLDER", tmp_path)
+    monkeypatch.setattr(cluster_module, "POD_DIRECTORY", tmp_path)
 
     def bearer():
         return cluster.asked[-1].headers["Authorization"]
@@ -256,8 +256,10 @@ async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeyp
     system_ca.cert_pem.write_to_path(tmp_path / "system.crt")
     pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.crt"))
-    monkeypatch.setattr(cluster_module, "POD_FOLDER", tmp_path)
-    monkeypatch.setattr(cluster_module, "trusting", web.create_tls_context)  # uncached, so that it reads SSL_CERT_FILE
+    monkeypatch.setattr(cluster_module, "POD_DIRECTORY", tmp_path)
+    monkeypatch.setattr(
+        cluster_module, "get_tls_context", web.create_tls_context
+    )  # uncached, so that it reads SSL_CERT_FILE
     with running_cluster_api(system_ca) as api:
         await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
         assert (await login(mount, api.token())).alias == "u-1"

@@ -23,7 +23,7 @@ LABELS = {"app": "shop", "tier": "web"}
     ],
 )
 def test_fits(text, fits):
-    assert parse_selector(text).fits(LABELS) is fits
+    assert parse_selector(text).matches(LABELS) is fits
 
 
 @pytest.mark.parametrize(

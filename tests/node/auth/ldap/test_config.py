@@ -10,7 +10,7 @@ async def test_nothing_shows_passwords(ldap, slapd):
     shown = await ldap.body("read", "config")
     assert (shown["url"], shown["binddn"], shown["request_timeout"]) == (slapd.url, ADMIN, 90)
     assert not {"bindpass", "client_tls_key", "next_bindpass"} & set(shown)
-    assert "adminpw" not in str(shown) + repr(ldap.engine.config())
+    assert "adminpw" not in str(shown) + repr(ldap.engine.get_config())
     with pytest.raises(BadRequest, match="token_ttl"):
         await ldap.configure(token_ttl="2h", token_max_ttl="1h")
 
@@ -38,7 +38,7 @@ async def test_people_and_groups(ldap):
     assert await ldap.body("list", "groups") == {"keys": [*names[:2], "x", "ünï*"]}
     await ldap.request("delete", "groups/..")
     assert await ldap.request("read", "groups/..") is None
-    assert ldap.engine.mapping("group/", "x" * 5000) is None
+    assert ldap.engine.get_mapping("group/", "x" * 5000) is None
 
 
 async def test_case_may_count(ldap):

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 from support.node import running_node
 
-from strongroom_node.auth.ldap.engine import Config, mapping_key
-from strongroom_node.auth.ldap.lookup import authenticate, common_name, may_be
+from strongroom_node.auth.ldap.engine import Config, build_mapping_key
+from strongroom_node.auth.ldap.lookup import authenticate, extract_common_name, is_valid_username
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, Entry
 from strongroom_node.sdk.ldap.directory import Directory
@@ -28,16 +28,16 @@ from strongroom_node.sdk.ldap.settings import Settings
     ],
 )
 def test_the_name_in_a_distinguished_name(text, name):
-    assert common_name(text) == name
-    assert common_name(text, capitals_only=True) == (name if text.startswith("CN=") else text)
+    assert extract_common_name(text) == name
+    assert extract_common_name(text, capitals_only=True) == (name if text.startswith("CN=") else text)
 
 
 def test_how_names_are_spelled():
     settings = Settings(upndomain="example.org")
-    assert may_be("ann.lee", settings)
+    assert is_valid_username("ann.lee", settings)
     for name in ("ann@example.org", "EXAMPLE\\ann", "a/b", "a;b"):
-        assert may_be(name, Settings())
-        assert not may_be(name, settings)
+        assert is_valid_username(name, Settings())
+        assert not is_valid_username(name, settings)
 
 
 class ActiveDirectory:
@@ -204,7 +204,9 @@ async def test_either_small_sigma_finds_the_record(node):
     assert set(await policies("ΝΙΚΟΣ.ΠΑΠΠΑΣ")) == {"default", "deny", "friend", "other"}, "both count"
     for left in (["νικος.παππας"], []):
         await node.ask("delete", "auth/ldap/users/νικοσ.παππας")
-        assert node.core.parts.router.find("auth/ldap/").engine.view.list_page("user/") == [*map(mapping_key, left)]
+        assert node.core.parts.router.find("auth/ldap/").engine.view.list_page("user/") == [
+            *map(build_mapping_key, left)
+        ]
 
 
 async def test_nobody_is_somebody_elses_account_name():

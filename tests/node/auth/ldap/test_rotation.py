@@ -20,11 +20,11 @@ async def account(ldap):
         await connection.bind(ADMIN, ADMIN_PASSWORD)
         await connection.replace(ACCOUNT, "userPassword", b"svc3-pw")
 
-    await ldap.engine.directory().run(restore)
+    await ldap.engine.get_directory_client().run(restore)
 
 
 def passwords(mount):
-    config = mount.engine.config()
+    config = mount.engine.get_config()
     return config.settings.bindpass, config.next_bindpass
 
 
@@ -69,7 +69,7 @@ async def test_a_node_that_is_not_the_active_one_any_more_changes_nothing(accoun
     monkeypatch.setattr(account.system, "require_active", refuse)
     with pytest.raises(NotActive):
         await account.request("update", "config/rotate-root")
-    await account.engine.directory().run(lambda connection: connection.bind(ACCOUNT, "svc3-pw"))
+    await account.engine.get_directory_client().run(lambda connection: connection.bind(ACCOUNT, "svc3-pw"))
 
 
 async def test_refusals_change_nothing(account):

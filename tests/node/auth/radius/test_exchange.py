@@ -9,7 +9,7 @@ from pyrad.packet import AccessAccept, AccessChallenge, AccessReject, AuthPacket
 
 from strongroom_node.auth.radius import exchange
 from strongroom_node.auth.radius.engine import Config
-from strongroom_node.auth.radius.exchange import NoAnswer, is_right
+from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_accepted
 
 
 def of(server, **more):
@@ -26,7 +26,7 @@ async def check_names_and_passwords(config):
         ("ann", "x" * 129, False),
         ("x" * 254, "x", False),
     ):
-        assert await is_right(config, name, password) is expected
+        assert await is_password_accepted(config, name, password) is expected
 
 
 async def test_a_real_server(freeradius):
@@ -39,7 +39,7 @@ async def test_our_own_server_says_the_same(fake):
 
 async def test_questions_say_who_asks(fake):
     for config, name in ((of(fake), b"strongroom"), (of(fake, nas_identifier="door 1"), b"door 1")):
-        await is_right(config, "ann", "ann-pw")
+        await is_password_accepted(config, "ann", "ann-pw")
         assert fake.asked[-1][32] == [name]
 
 
@@ -47,8 +47,8 @@ async def why_no_answer(server, name, password):
     """Asked with more and more patience: on a machine with other work an answer comes late."""
     told = ""
     for seconds in (0.2, 2, 20):
-        with pytest.raises(NoAnswer) as caught:
-            await is_right(of(server, read_timeout=seconds), name, password)
+        with pytest.raises(RADIUSTimeout) as caught:
+            await is_password_accepted(of(server, read_timeout=seconds), name, password)
         told = str(caught.value)
         if "in time" not in told:
             break
@@ -81,22 +81,22 @@ async def test_forged_answers_are_passed_over(fake):
         ]
 
     fake.answer = forge
-    assert await is_right(of(fake), "ann", "wrong") is False
+    assert await is_password_accepted(of(fake), "ann", "wrong") is False
 
 
 async def test_a_further_question_is_no_yes(fake):
     fake.answer = lambda question: [fake.reply(question, AccessChallenge)]
-    assert await is_right(of(fake), "ann", "ann-pw") is False
+    assert await is_password_accepted(of(fake), "ann", "ann-pw") is False
 
 
 async def test_lost_datagrams_are_sent_again(fake, monkeypatch):
-    monkeypatch.setattr(exchange, "RESEND_SECONDS", 0.01)
+    monkeypatch.setattr(exchange, "RETRANSMIT_INTERVAL_SECONDS", 0.01)
     fake.answer = lambda question: fake.usual(question) if len(fake.asked) > 2 else []
-    assert await is_right(of(fake), "ann", "ann-pw")
+    assert await is_password_accepted(of(fake), "ann", "ann-pw")
     assert len({question.authenticator for question in fake.asked}) == 1
     fake.answer = lambda question: []
-    with pytest.raises(NoAnswer, match="in time"):
-        await is_right(of(fake, read_timeout=0.05), "ann", "ann-pw")
+    with pytest.raises(RADIUSTimeout, match="in time"):
+        await is_password_accepted(of(fake, read_timeout=0.05), "ann", "ann-pw")
 
 
 @given(st.binary(max_size=60))
@@ -104,7 +104,7 @@ def test_any_datagram(data):
     async def receive():
         question = AuthPacket(secret=b"s")
         question.add_message_authenticator()
-        answers = exchange._Answers(question)
+        answers = exchange._ResponseProtocol(question)
         answers.datagram_received(data, None)
         answers.datagram_received(bytes([2, question.id]) + len(data).to_bytes(2) + data, None)
         return answers.is_accepted.done()

@@ -4,7 +4,7 @@ import pytest
 from support.node import running_node
 
 from strongroom_node.auth.radius import ENGINE, login
-from strongroom_node.auth.radius.engine import USERS, user_key
+from strongroom_node.auth.radius.engine import USERS, build_user_key
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -27,7 +27,7 @@ async def test_configuration(radius, fake):
     await radius.request("update", "config", {"nas_port": 3})
     shown = await radius.body("read", "config")
     assert (shown["port"], shown["nas_port"], shown["unregistered_user_policies"]) == (fake.port, 3, ["a", "b"])
-    assert fake.secret not in str(shown) + repr(radius.engine.config())
+    assert fake.secret not in str(shown) + repr(radius.engine.get_config())
 
 
 async def test_what_a_login_gives(radius, fake):
@@ -82,7 +82,7 @@ async def test_either_small_sigma_finds_the_record(radius, fake, monkeypatch):
         assert radius.view.list_page("user/") == []
     with radius.view.transaction() as tx:  # as they were kept once
         for name, policy in (("νικος", "a"), ("νικοσ", "deny")):
-            USERS.put(tx, user_key(name), None, (policy,))
+            USERS.put(tx, build_user_key(name), None, (policy,))
     await tx.commit()
     answer = await radius.login("ΝΙΚΟΣ", "p")
     assert (answer.token.policies, len(answer.records)) == (("a", "deny"), 3)
@@ -119,7 +119,7 @@ async def test_who_is_turned_away(radius, fake, monkeypatch):
         with pytest.raises(BadRequest, match="did not answer"):
             await radius.login("ann", "ann-pw")
     assert radius.engine.waiting == 0
-    monkeypatch.setattr(login, "WAITING_MAX", 0)
+    monkeypatch.setattr(login, "LOGINS_IN_FLIGHT_MAX", 0)
     with pytest.raises(Unavailable):
         await radius.login("ann", "ann-pw")
 

@@ -11,7 +11,7 @@ from strongroom_node.auth.userpass import ENGINE, passwords
 def _cheap_hashes(monkeypatch):
     """The cost of a hash is not what these tests are about, except where they say so."""
     monkeypatch.setattr(passwords, "COST", 4)
-    monkeypatch.setattr(passwords, "NOBODY", bcrypt.hashpw(b"nobody", bcrypt.gensalt(4)))
+    monkeypatch.setattr(passwords, "DUMMY_HASH", bcrypt.hashpw(b"nobody", bcrypt.gensalt(4)))
 
 
 @pytest.fixture

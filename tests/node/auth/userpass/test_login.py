@@ -6,7 +6,7 @@ import bcrypt
 import pytest
 
 from strongroom_node.auth.userpass import ENGINE, login, passwords
-from strongroom_node.auth.userpass.passwords import COST, NOBODY
+from strongroom_node.auth.userpass.passwords import COST, DUMMY_HASH
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.naming import index_named_paths
 from strongroom_node.sdk.request import Operation, Request
@@ -55,8 +55,8 @@ async def test_a_wrong_password_and_an_unknown_user_look_the_same(users, monkeyp
 
 
 def test_the_hash_of_nobody_costs_what_a_users_hash_costs():
-    assert NOBODY.startswith(b"$2b$%02d$" % COST)
-    assert not bcrypt.checkpw(b"", NOBODY)
+    assert DUMMY_HASH.startswith(b"$2b$%02d$" % COST)
+    assert not bcrypt.checkpw(b"", DUMMY_HASH)
 
 
 async def test_a_password_is_needed(users):
@@ -152,7 +152,7 @@ async def test_a_hash_that_was_taken_over_costs_what_others_do(users, monkeypatc
     assert sum(work) == 2 * max(1 << 6, 1 << cost)
     auths = await asyncio.gather(*(users.request("update", "login/ann", {"password": "right"}) for _ in range(3)))
     assert [answer.login.token.policies for answer in auths] == [("dev",)] * 3
-    assert users.engine.user("ann").password_hash.startswith(b"$2b$06$")
+    assert users.engine.get_user("ann").password_hash.startswith(b"$2b$06$")
     work.clear()
     with pytest.raises(CredentialsInvalid):
         await users.request("update", "login/ann", {"password": "wrong"})

@@ -97,9 +97,9 @@ async def test_passwords_and_policies_have_paths_of_their_own(users):
         with pytest.raises(BadRequest, match="username does not exist"):
             await users.request("update", f"users/nobody/{path}", data)
     await users.request("update", "users/ann", {"password": "one", "token_policies": ["dev"]})
-    before = users.engine.user("ann").password_hash
+    before = users.engine.get_user("ann").password_hash
     await users.request("update", "users/ann/password", {"password": "two"})
-    assert users.engine.user("ann").password_hash != before
+    assert users.engine.get_user("ann").password_hash != before
     with pytest.raises(BadRequest, match="must provide either password or password_hash"):
         await users.request("update", "users/ann/password", {})
     await users.request("update", "users/ann/policies", {"token_policies": ["ops", "QA"]})
@@ -116,7 +116,7 @@ async def test_a_hash_can_be_taken_over(users):
 
 async def test_nothing_shows_the_hash(users):
     await users.request("update", "users/ann", {"password": "s3cret"})
-    user = users.engine.user("ann")
+    user = users.engine.get_user("ann")
     shown = str(await users.body("read", "users/ann")) + repr(user) + str(user)
     assert user.password_hash.decode() not in shown
     assert "2b$" not in shown

@@ -4,7 +4,7 @@ import pytest
 from botocore.exceptions import CredentialRetrievalError
 from support.server import free_port
 
-from strongroom_node.engines.aws.engine import Root
+from strongroom_node.engines.aws.engine import RootConfig
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 KEYS = {"access_key": "AKIA", "secret_key": "s3cret"}
@@ -29,8 +29,8 @@ async def test_omitted_fields_keep_their_values(node):
     settings = {"region": "eu-west-1", "iam_endpoint": "127.0.0.1:1", "username_template": "{{ random 40 }}"}
     await node.ask("update", "aws/config/root", **settings, **KEYS)
     await node.ask("update", "aws/config/root", max_retries=2)
-    root = node.core.parts.router.find("aws/").engine.root()
-    assert root == Root(max_retries=2, **settings, **KEYS)
+    root = node.core.parts.router.find("aws/").engine.get_root_config()
+    assert root == RootConfig(max_retries=2, **settings, **KEYS)
 
 
 async def test_an_endpoint_without_a_scheme_means_https(node, aws):

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.strict_aws import keys_of, task_done
 
 from strongroom_node.engines.aws import static_roles
-from strongroom_node.engines.aws.static_roles import surplus
+from strongroom_node.engines.aws.static_roles import select_surplus_keys
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable, Unavailable
 
@@ -151,7 +151,7 @@ async def test_one_user_has_one_role_and_not_that_of_the_root(node, moto):
 def test_there_is_room_for_a_new_key_and_the_current_one_goes_last(times, most, data):
     keys = [(f"2026-01-0{time}", f"k{time}") for time in times]
     current = data.draw(st.sampled_from([key for _, key in keys] or [""]))
-    deleted = surplus(keys, current, most)
+    deleted = select_surplus_keys(keys, current, most)
     left = [key for _, key in sorted(keys) if key not in deleted]
     assert len(left) == min(len(keys), most - 1)
     assert not left or current in left

@@ -40,7 +40,7 @@ async def remove_all(node):
 @pytest.fixture(autouse=True)
 async def role(node, moto, monkeypatch):
     """A role with all that a user can have. Nobody is left at the end."""
-    monkeypatch.setattr(users, "WAIT_SECONDS", 0.01)  # a removal waits so long for calls that are under way
+    monkeypatch.setattr(users, "IN_FLIGHT_SECONDS_MAX", 0.01)  # a removal waits so long for calls that are under way
     await node.ask("update", "aws/roles/s3", **ROLE)
     yield
     left = there(moto)
@@ -132,7 +132,7 @@ async def test_a_lease_that_ends_before_aws_shows_its_user(node, aws, moto):
 
 
 async def test_the_making_goes_on_when_aws_finds_the_new_user(node, aws, monkeypatch):
-    monkeypatch.setattr(users, "HIDDEN_PAUSES", (0.0, 0.0))
+    monkeypatch.setattr(users, "PROPAGATION_BACKOFF_SECONDS", (0.0, 0.0))
     aws.begin(n2="NoSuchEntity", n4="NoSuchEntity", n5="NoSuchEntity")
     await node.ask("read", "aws/creds/s3")
     assert aws.actions == [MAKING[0], *[MAKING[1]] * 2, *[MAKING[2]] * 3, *MAKING[3:]]

@@ -5,7 +5,7 @@ from support.certificates import Authority
 from support.database_server import ADMIN, ADMIN_PASSWORD
 from support.node import running_node
 
-from strongroom_node.engines.database.plugins.connection_url import read_mysql, read_postgresql
+from strongroom_node.engines.database.plugins.connection_url import parse_mysql_dsn, parse_postgresql_url
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage import conninfo
 
@@ -16,7 +16,7 @@ SAFE = "postgresql://{{username}}:{{password}}@one/app"
     "url", ["postgresql://me:secret@one/app", "postgresql://me:se%63ret@one:5432/app?sslmode=disable"]
 )
 def test_a_password_is_taken_out_of_its_place(url):
-    found = read_postgresql(url)
+    found = parse_postgresql_url(url)
     assert found.password == "secret"
     assert "{{password}}" in found.template
     assert "ret" not in found.template
@@ -31,7 +31,7 @@ def test_a_password_is_taken_out_of_its_place(url):
     ],
 )
 def test_a_password_anywhere_else_is_taken_out_too(url):
-    parsed = read_postgresql(url)
+    parsed = parse_postgresql_url(url)
     assert (parsed.password, parsed.template) == ("secret", url.replace("secret", "{{password}}"))
 
 
@@ -44,7 +44,7 @@ def test_a_password_anywhere_else_is_taken_out_too(url):
     ],
 )
 def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
-    parsed = read_mysql(url)
+    parsed = parse_mysql_dsn(url)
     assert (list(parsed.address.hosts), parsed.address.tls, parsed.address.database) == (hosts, tls, "app")
     assert (parsed.username, parsed.password, parsed.template) == ("me", "a:b@c", url.replace("a:b@c", "{{password}}"))
 
@@ -52,11 +52,11 @@ def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
 @pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
 def test_no_file_of_the_node_is_read(option):
     with pytest.raises(BadRequest, match=f"{option} would be a file of the node"):
-        read_postgresql(f"{SAFE}?{option}=/a/file")
+        parse_postgresql_url(f"{SAFE}?{option}=/a/file")
 
 
 def test_the_system_cas_may_be_named():
-    assert read_postgresql(f"{SAFE}?sslrootcert=system").address.tls == "verify-full"
+    assert parse_postgresql_url(f"{SAFE}?sslrootcert=system").address.tls == "verify-full"
 
 
 @pytest.fixture
@@ -121,24 +121,24 @@ async def test_mysql_is_reached_through_its_socket(configure, mariadb):
 @pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])
 def test_a_host_that_cannot_be_looked_up_is_refused(host):
     with pytest.raises(BadRequest, match="has a host that cannot be read"):
-        read_postgresql(f"postgresql://{{{{username}}}}@{host}/app")
+        parse_postgresql_url(f"postgresql://{{{{username}}}}@{host}/app")
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "00008099999", "0001" + "0" * 4000, "x"])
 def test_a_port_that_is_none_is_refused(port):
     with pytest.raises(BadRequest, match="port that is no port"):
-        read_postgresql(f"host=one port={port}")
+        parse_postgresql_url(f"host=one port={port}")
 
 
-@pytest.mark.parametrize("read", [read_mysql, read_postgresql])
+@pytest.mark.parametrize("read", [parse_mysql_dsn, parse_postgresql_url])
 def test_a_url_that_takes_long_to_read_is_refused(read):
     with pytest.raises(BadRequest, match="more than 4096 characters"):
         read("@a(" * 100_000)
 
 
 def test_a_template_may_stand_anywhere():
-    assert read_postgresql("host=one user={{username}} password={{password}}").password == "{{password}}"
-    assert read_mysql("{{username}}:{{password}}@tcp(one:3306)/app").password == "{{password}}"
+    assert parse_postgresql_url("host=one user={{username}} password={{password}}").password == "{{password}}"
+    assert parse_mysql_dsn("{{username}}:{{password}}@tcp(one:3306)/app").password == "{{password}}"
 
 
 async def test_a_key_that_comes_with_its_certificate_is_not_shown():

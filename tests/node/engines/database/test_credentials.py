@@ -231,14 +231,14 @@ async def test_a_probable_mistake_in_a_role_gets_a_warning(node, fields, warning
 
 async def test_a_connection_that_is_deleted_meanwhile_makes_no_user(node, ask, monkeypatch):
     """Nobody could remove it: a deleted connection is kept only for users that are there already."""
-    server = Database.server
+    server = Database.get_server_info
 
     async def late(database):
         found = await server(database)
         await node.ask("delete", "database/config/pg")
         return found
 
-    monkeypatch.setattr(Database, "server", late)
+    monkeypatch.setattr(Database, "get_server_info", late)
     assert 'the connection "pg" was deleted' in str(await node.refusal("read", "database/creds/readonly"))
     assert ask(USERS) == []
 

@@ -5,7 +5,7 @@ from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE
 from strongroom_node.engines.database.plugins.postgresql import PostgreSQLSession
-from strongroom_node.engines.database.records import CONFIGS, Config, user_key
+from strongroom_node.engines.database.records import CONFIGS, Config, build_user_key
 from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
 
@@ -58,7 +58,7 @@ async def test_a_url_that_cannot_be_read_any_more_can_be_replaced():
     config = {"plugin_name": "mysql-database-plugin", "connection_url": "root@/app", "verify_connection": False}
     with mounted.view.transaction() as tx:
         CONFIGS.put(tx, "my", None, Config(plugin_name="mysql-database-plugin", connection_url="?"))
-        tx.put(user_key("my", "somebody"), b"lease")
+        tx.put(build_user_key("my", "somebody"), b"lease")
     await tx.commit()
     await mounted.request("update", "config/my", config)
     assert CONFIGS.get(mounted.view, "my").connection_url == "root@/app"

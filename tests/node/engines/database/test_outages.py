@@ -77,15 +77,15 @@ def test_a_connection_that_is_lost_in_the_middle_is_named():
     lost = ConnectionDoesNotExistError("connection was closed in the middle of operation")
     with (
         pytest.raises(SystemUnreachable, match=r"^ERROR: connection was closed in the middle"),
-        postgresql._errors(),
+        postgresql._translate_errors(),
     ):
         raise lost
 
 
 async def test_a_silent_database_holds_up_nobody(node, relay, monkeypatch, ask):
     with monkeypatch.context() as patched:
-        patched.setattr(database, "ANSWER_SECONDS", 0.4)
-        patched.setattr(database, "LOGIN_SECONDS", 0.2)
+        patched.setattr(database, "REQUEST_TIMEOUT_SECONDS", 0.4)
+        patched.setattr(database, "LOGIN_TIMEOUT_SECONDS", 0.2)
         relay.passes.clear()
         waiting = [asyncio.ensure_future(node.refusal("read", "database/creds/readonly")) for _ in range(5)]
         await node.ask("update", "cubbyhole/a", value="1")
@@ -102,7 +102,7 @@ async def test_a_silent_database_holds_up_nobody(node, relay, monkeypatch, ask):
 async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
     """Between the check and the statements the database ends the session, so a removal need not wait for ever."""
     monkeypatch.setattr(postgresql.PostgreSQL, "statement_seconds", 0.02)
-    make = postgresql.PostgreSQLSession.make
+    make = postgresql.PostgreSQLSession.create_user
 
     async def late(session, change, mark):
         while True:  # until the server has ended the session
@@ -115,7 +115,7 @@ async def test_a_node_that_stood_still_makes_no_user(node, ask, monkeypatch):
         patched.setattr(
             postgresql, "_BEGIN", postgresql._BEGIN.replace("session_timeout = '5s'", "session_timeout = '50ms'")
         )
-        patched.setattr(postgresql.PostgreSQLSession, "make", late)
+        patched.setattr(postgresql.PostgreSQLSession, "create_user", late)
         assert isinstance(await node.refusal("read", "database/creds/readonly"), SystemUnreachable)
     assert ask(USERS) == []
     node.time += 61

@@ -4,8 +4,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.engines.database.plugins import postgresql
-from strongroom_node.engines.database.plugins.port import Change, StatementRefused
-from strongroom_node.engines.database.redaction import cleaned
+from strongroom_node.engines.database.plugins.port import StatementRejected, UserChange
+from strongroom_node.engines.database.redaction import redact_message
 
 WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
 
@@ -22,16 +22,16 @@ WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
     ],
 )
 def test_only_what_the_operator_wrote_is_shown(message, shown):
-    assert cleaned(message, WRITTEN, ["v-app-1"], ["s3cret-Password"]) == shown
+    assert redact_message(message, WRITTEN, ["v-app-1"], ["s3cret-Password"]) == shown
 
 
 def test_the_rest_of_a_statement_is_cut_at_the_first_value():
     message = "You have an error; check the manual near 'IDENTIFIEDD BY 's3cret-Pass' at line 1"
     written = "CREATE USER ''@'%' IDENTIFIEDD BY ''"
-    assert cleaned(message, written, [], ["s3cret-Password"]).startswith(
+    assert redact_message(message, written, [], ["s3cret-Password"]).startswith(
         "You have an error; check the manual near 'IDENTIFIEDD BY '[…]"
     )
-    assert "s3" not in cleaned(message, written, [], ["s3cret-Password"])
+    assert "s3" not in redact_message(message, written, [], ["s3cret-Password"])
 
 
 @given(st.text(st.sampled_from("abcXYZ019-'\"\\ "), min_size=6, max_size=20), st.integers(0, 60))
@@ -43,23 +43,26 @@ def test_no_six_characters_of_a_password_are_shown(password, cut):
         f'syntax error at or near "{password}"',
         f"what is '{password}'?",
     ):
-        shown = cleaned(message, written, [], [password])
+        shown = redact_message(message, written, [], [password])
         pieces = {password[at : at + 6] for at in range(len(password) - 5)}
         assert not [piece for piece in pieces if piece in shown and piece not in message.replace(password, "")]
 
 
 def test_a_message_that_takes_long_to_read_is_hidden():
-    assert cleaned(' "a' * 100_000, WRITTEN, [], []) == "[…]"
+    assert redact_message(' "a' * 100_000, WRITTEN, [], []) == "[…]"
 
 
 def test_a_server_that_rejects_verifiers_gets_a_hint():
     error = InternalServerError.new({"C": "XX000", "M": "Neon only supports being given plaintext passwords"})
-    with pytest.raises(StatementRefused, match="set password_authentication=password"), postgresql._errors():
+    with pytest.raises(StatementRejected, match="set password_authentication=password"), postgresql._translate_errors():
         raise error
 
 
 def test_a_missing_privilege_is_explained_with_the_servers_detail():
     detail = 'Only roles with the ADMIN option on role "readers" may grant this role.'
     error = InternalServerError.new({"C": "42501", "M": "permission denied", "D": detail})
-    with pytest.raises(StatementRefused, match=detail), postgresql._errors(Change("app", written=WRITTEN)):
+    with (
+        pytest.raises(StatementRejected, match=detail),
+        postgresql._translate_errors(UserChange("app", written=WRITTEN)),
+    ):
         raise error

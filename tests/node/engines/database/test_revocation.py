@@ -7,7 +7,7 @@ import pytest
 from psycopg2.errors import InsufficientPrivilege
 from support.postgres import ADMIN, ADMIN_PASSWORD, running_postgres
 
-from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
+from strongroom_node.engines.database.plugins.postgresql_revocation import UserRevocation
 from strongroom_node.sdk.errors import NotFound
 
 from .conftest import connect, running_harness
@@ -236,13 +236,13 @@ async def test_another_users_lock_does_not_delay_the_lockout(scene):
 @pytest.mark.parametrize("administrator", ["superuser"])
 async def test_a_table_that_a_session_creates_just_before_it_exits_is_kept(scene, monkeypatch):
     lease = await scene.lease(CREATE + 'CREATE POLICY mine ON orders TO "{{name}}" USING (true)')
-    end_sessions = Revocation._end_sessions
+    end_sessions = UserRevocation._end_sessions
 
     async def create_table_first(revocation, users):
         scene.admin(f'SET ROLE "{lease.data["username"]}"; CREATE TABLE IF NOT EXISTS late (); RESET ROLE')
         return await end_sessions(revocation, users)
 
-    monkeypatch.setattr(Revocation, "_end_sessions", create_table_first)
+    monkeypatch.setattr(UserRevocation, "_end_sessions", create_table_first)
     await scene.fail_to_revoke(lease)
     assert scene.admin("TABLE late") == []
 

@@ -6,8 +6,8 @@ import psycopg2
 import pytest
 from support.relay import Relay
 
-from strongroom_node.engines.database.connections import decide
-from strongroom_node.engines.database.password_rotation import Rotation
+from strongroom_node.engines.database.connections import update_connection
+from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.rotation import Account, Passwords
@@ -40,15 +40,15 @@ async def test_the_root_password_changes_and_the_connection_goes_on(owned, ask):
 
 
 async def test_a_request_that_waited_for_a_root_rotation_logs_in(owned, monkeypatch):
-    run, states = Rotation.run, []
+    run, states = PasswordRotation.run, []
 
     async def followed(rotation, passwords):
         await run(rotation, passwords)
         rotation._database._drop()  # as a lost connection does
-        async with rotation._database.change():
+        async with rotation._database.open_change():
             states.append("begun")
 
-    monkeypatch.setattr(Rotation, "run", followed)
+    monkeypatch.setattr(PasswordRotation, "run", followed)
     await owned.ask("update", "database/rotate-root/pg")
     assert states == ["begun"]
 
@@ -99,13 +99,13 @@ async def test_an_old_password_sends_a_hidden_one_to_no_other_host(owned, postgr
 
 def test_another_user_with_the_old_password_is_not_the_one_that_was_rotated():
     given = Passwords(given=Account(username="a", password="first"))
-    rotated = Config(root=given).rotated(Passwords(given=Account(username="a", password="made")))
+    rotated = Config(root=given).with_rotation_step(Passwords(given=Account(username="a", password="made")))
     assert rotated.was_replaced("first")
     assert not rotated.was_replaced("made")
     assert "first" not in f"{rotated} {rotated.written!r}"
     fields = {"plugin_name": "mysql-database-plugin", "connection_url": "/app", "username": "b", "password": "first"}
     request = Request(Operation.UPDATE, "database/config/my", fields=fields)
-    config = decide(rotated, request)
+    config = update_connection(rotated, request)
     assert (config.username, config.root.given.password, config.written) == ("b", "first", b"")
 
 
@@ -119,7 +119,7 @@ STEPS = [(step, when) for step in ("store", "set_password", "log_in") for when i
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize(("step", "when"), STEPS)
 async def test_a_root_rotation_that_was_cut_off_needs_no_operator(owned, ask, monkeypatch, step, when, count):
-    work = getattr(Rotation, step)
+    work = getattr(PasswordRotation, step)
     for _ in range(ROUNDS):
         seen = []
 
@@ -133,7 +133,7 @@ async def test_a_root_rotation_that_was_cut_off_needs_no_operator(owned, ask, mo
                 raise Killed
 
         with monkeypatch.context() as patched:
-            patched.setattr(Rotation, step, cut)
+            patched.setattr(PasswordRotation, step, cut)
             with suppress(Killed):
                 await owned.ask("update", "database/rotate-root/pg")
         await owned.ask("update", "database/reset/pg")
@@ -153,7 +153,7 @@ async def test_a_connection_can_be_written_while_its_rotation_is_cut_off(owned, 
         raise Killed
 
     with monkeypatch.context() as patched, suppress(Killed):
-        patched.setattr(Rotation, "log_in", cut)
+        patched.setattr(PasswordRotation, "log_in", cut)
         await owned.ask("update", "database/rotate-root/pg")
     await owned.ask("update", "database/config/pg", allowed_roles="readonly")
     assert "authentication failed" in str(await owned.refusal("update", "database/config/pg", password="wrong"))

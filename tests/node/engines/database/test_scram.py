@@ -16,7 +16,7 @@ SIGNATURE = "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
 
 def test_the_servers_key_signs_the_example(monkeypatch):
     monkeypatch.setattr(scram, "random_bytes", lambda _count: base64.b64decode(SALT))
-    kind, parameters, keys = scram.scram_verifier("pencil").split("$")
+    kind, parameters, keys = scram.compute_scram_verifier("pencil").split("$")
     assert (kind, parameters) == ("SCRAM-SHA-256", f"4096:{SALT}")
     server_key = base64.b64decode(keys.partition(":")[2])
     assert hmac.digest(server_key, MESSAGES.encode(), "sha256") == base64.b64decode(SIGNATURE)

@@ -7,16 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.engines.database.plugins.postgresql import PLUGIN
-from strongroom_node.engines.database.role_warnings import grants_on_all
-from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, StatementInvalid, read
-from strongroom_node.engines.database.usernames import new_name
+from strongroom_node.engines.database.role_warnings import is_schema_wide_grant
+from strongroom_node.engines.database.statements import MYSQL, POSTGRESQL, StatementInvalid, parse_statements
+from strongroom_node.engines.database.usernames import generate_username
 
 TEXTS = st.text(st.characters(blacklist_characters="\0", blacklist_categories=["Cs"]), min_size=1, max_size=12)
 AWKWARD = st.text(st.sampled_from("'\"`\\;$-/*{}aZ \n"), min_size=1, max_size=8)
 
 
 def filled(text, dialect=POSTGRESQL, **values):
-    return [statement.fill(values) for statement in read([text], dialect)]
+    return [statement.fill(values) for statement in parse_statements([text], dialect)]
 
 
 @pytest.mark.parametrize(
@@ -41,12 +41,12 @@ def filled(text, dialect=POSTGRESQL, **values):
     ],
 )
 def test_a_semicolon_ends_a_statement_only_outside_of_quotes(text, count):
-    assert len(read([text], POSTGRESQL)) == count
+    assert len(parse_statements([text], POSTGRESQL)) == count
 
 
 def test_mysql_has_backslashes_and_no_dollar_quotes():
-    assert len(read([r"SELECT 'it\'s;'; SELECT 2"], MYSQL)) == 2
-    assert len(read(["SELECT $$; SELECT 2"], MYSQL)) == 2
+    assert len(parse_statements([r"SELECT 'it\'s;'; SELECT 2"], MYSQL)) == 2
+    assert len(parse_statements(["SELECT $$; SELECT 2"], MYSQL)) == 2
     assert filled(r"SET @a = '{{password}}'", MYSQL, password="a\\'b") == [r"SET @a = 'a\\''b'"]
 
 
@@ -61,7 +61,7 @@ def test_mysql_has_backslashes_and_no_dollar_quotes():
     ],
 )
 def test_mysql_has_its_own_comments_and_quotes(text, count):
-    assert len(read([text], MYSQL)) == count
+    assert len(parse_statements([text], MYSQL)) == count
 
 
 def test_mysql_executes_versioned_comments():
@@ -73,20 +73,20 @@ def test_mysql_executes_versioned_comments():
 def test_statements_come_as_texts_arrays_and_base64():
     two = ["CREATE USER a, b", "GRANT x TO a"]
     for texts in (two, [";".join(two)], [json.dumps(two)], [base64.b64encode(json.dumps(two).encode()).decode()]):
-        assert [statement.text.strip() for statement in read(texts, POSTGRESQL)] == two
+        assert [statement.text.strip() for statement in parse_statements(texts, POSTGRESQL)] == two
 
 
 @pytest.mark.parametrize("text", ["SELECT 'a", 'SELECT "a', "DO $a$ x $b$", "SELECT E'a\\'"])
 def test_a_text_without_an_end_is_refused(text):
     with pytest.raises(StatementInvalid, match="has no end"):
-        read([text], POSTGRESQL)
+        parse_statements([text], POSTGRESQL)
 
 
 def test_there_are_limits():
     with pytest.raises(StatementInvalid, match="at most 1000"):
-        read(["SELECT 1;" * 1001], POSTGRESQL)
+        parse_statements(["SELECT 1;" * 1001], POSTGRESQL)
     with pytest.raises(StatementInvalid, match="at most 65536"):
-        read(["x" * 65537], POSTGRESQL)
+        parse_statements(["x" * 65537], POSTGRESQL)
 
 
 def test_values_are_spelled_for_their_place():
@@ -108,7 +108,7 @@ def test_no_value_ends_its_quotes(value):
     for mark, dialect in (("'", POSTGRESQL), ('"', POSTGRESQL), ("E'", POSTGRESQL), ("'", MYSQL), ("`", MYSQL)):
         text = f"SELECT {mark}{{{{name}}}}{mark[-1]}; SELECT 2"
         (first, second) = filled(text, dialect, name=value)
-        again = read([first + ";" + second], dialect)
+        again = parse_statements([first + ";" + second], dialect)
         assert len(again) == 2
         assert again[1].text.strip() == "SELECT 2"
 
@@ -117,20 +117,20 @@ def test_each_value_arrives_as_it_was(ask):
     """10,000 values, read by the server."""
     characters = "'\"\\;$-/*{}%aZ0 \n\té€𝄞"
     values = ["".join(secrets.choice(characters) for _ in range(1 + number % 12)) for number in range(10_000)]
-    row = read(["('{{name}}', E'{{name}}')"], POSTGRESQL)[0]
+    row = parse_statements(["('{{name}}', E'{{name}}')"], POSTGRESQL)[0]
     answer = ask("VALUES " + ",".join(row.fill({"name": value}) for value in values))
     assert answer == [(value, value) for value in values]
 
 
 def test_postgresql_gets_a_verifier_behind_comments_too():
-    statements = read(["-- reports\n/* for x */ CREATE ROLE x PASSWORD '{{password}}'"], POSTGRESQL)
+    statements = parse_statements(["-- reports\n/* for x */ CREATE ROLE x PASSWORD '{{password}}'"], POSTGRESQL)
     (text,) = PLUGIN.fill(statements, {"password": "open"}, "SCRAM-SHA-256$1")
     assert text.endswith("PASSWORD 'SCRAM-SHA-256$1'")
 
 
 def test_a_display_name_ends_no_quotes_in_a_text_that_is_read_twice():
     template = "{{.DisplayName}}-{{random 8}}"
-    name, _ = new_name(template, PLUGIN, """ann" '`\\$;@a.test""", "app", 0.0)
+    name, _ = generate_username(template, PLUGIN, """ann" '`\\$;@a.test""", "app", 0.0)
     assert name[:-9] == "ann_ _____@a.test"
 
 
@@ -141,9 +141,9 @@ def test_comments_without_an_end_are_read_once():
 
 
 def test_rights_on_all_tables_are_noticed():
-    assert grants_on_all("GRANT SELECT ON ALL TABLES IN SCHEMA public TO a")
-    assert not grants_on_all("REVOKE SELECT ON ALL TABLES IN SCHEMA public FROM a")
-    assert not grants_on_all("ON ALL a IN SCHEMA " * 20_000), "and that is found at once"
+    assert is_schema_wide_grant("GRANT SELECT ON ALL TABLES IN SCHEMA public TO a")
+    assert not is_schema_wide_grant("REVOKE SELECT ON ALL TABLES IN SCHEMA public FROM a")
+    assert not is_schema_wide_grant("ON ALL a IN SCHEMA " * 20_000), "and that is found at once"
 
 
 @pytest.mark.parametrize(
@@ -156,5 +156,5 @@ def test_rights_on_all_tables_are_noticed():
     ],
 )
 def test_values_are_quoted_in_sql_that_is_passed_to_a_function(body, expected):
-    [statement] = read([f"SELECT run($q${body}$q$)"], POSTGRESQL)
+    [statement] = parse_statements([f"SELECT run($q${body}$q$)"], POSTGRESQL)
     assert statement.fill({"name": "o'b"}) == f"SELECT run($q${expected}$q$)"

@@ -9,7 +9,7 @@ from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.engines.database import ENGINE, static_roles
 from strongroom_node.engines.database.database import Database
-from strongroom_node.engines.database.password_rotation import Rotation
+from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import STATIC, StaticRole
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable
 from strongroom_node.sdk.rotation import Account, Passwords
@@ -99,15 +99,15 @@ async def test_a_role_that_is_moved_to_another_database_begins_anew(node, ask, u
     second = await given(node)
     assert second != first
 
-    run, seen = Rotation.run, []
+    run, seen = PasswordRotation.run, []
 
     async def read_before(rotation, passwords):
         seen.append(str(await node.refusal("read", "database/static-creds/app")))
         await run(rotation, passwords)
 
     await connect(node, postgres.address, "other")
-    monkeypatch.setattr(static_roles, "WAIT_SECONDS", 0)
-    monkeypatch.setattr(Rotation, "run", read_before)
+    monkeypatch.setattr(static_roles, "ROTATION_WAIT_SECONDS", 0)
+    monkeypatch.setattr(PasswordRotation, "run", read_before)
     await node.ask("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
     assert "not set yet" in seen[0]
     assert await given(node) != second
@@ -305,7 +305,7 @@ async def test_a_password_that_may_be_set_is_never_discarded(node, ask, user, mo
         await node.ask("update", "database/static-roles/app", rotation_statements=statements)
         assert "both stored" in str(await node.refusal("update", "database/rotate-role/app"))
     ask("ALTER ROLE app LOGIN")
-    monkeypatch.setattr(static_roles, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(static_roles, "ROTATION_WAIT_SECONDS", 0)
     pending = (await node.ask("read", "database/static-creds/app")).data["next_password"]
     assert ask("SELECT 1", user, pending) == [(1,)]
     await node.ask("update", "database/rotate-role/app")
@@ -320,7 +320,7 @@ async def test_a_resumed_rotation_sets_the_password_although_any_would_log_in(no
         return ""
 
     with monkeypatch.context() as patched:
-        patched.setattr(Rotation, "set_password", stop)
+        patched.setattr(PasswordRotation, "set_password", stop)
         await node.refusal("update", "database/static-roles/app", **ROLE)
     monkeypatch.setattr(Database, "try_login", trust)
     await node.ask("update", "database/rotate-role/app")

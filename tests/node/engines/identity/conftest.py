@@ -3,7 +3,7 @@
 import pytest
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
-from strongroom_node.engines.identity import identity_type
+from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.identity.store import IdentityStore
 
 USERPASS = a_mount("userpass", is_auth=True)
@@ -16,6 +16,6 @@ async def identity():
     clock = Clock()
     store = await open_memory(clock)
     mounts = {mount.accessor: mount for mount in (USERPASS, LDAP, KV)}
-    kind = identity_type(IdentityStore(store.barrier, clock), mounts.get, lambda: ["userpass", "ldap"])
+    kind = declare_identity_engine(IdentityStore(store.barrier, clock), mounts.get, lambda: ["userpass", "ldap"])
     yield Mounted(store, kind, a_mount("identity"), clock)
     await store.close()

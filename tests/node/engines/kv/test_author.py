@@ -6,7 +6,7 @@ from support.node import running_node
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
-from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config, Secret
+from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config, SecretMetadata
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 NOW = 1_700_000_000_000_000
@@ -71,7 +71,7 @@ class ReleasedSecret(msgspec.Struct, array_like=True):
 
 
 def test_a_record_that_an_earlier_release_rewrote_names_no_wrong_author():
-    secret, _ = record.add_version(Config(), Secret("id", NOW, NOW), NOW, Author("ann", "create"))
+    secret, _ = record.add_version(Config(), SecretMetadata("id", NOW, NOW), NOW, Author("ann", "create"))
     released = msgspec.msgpack.decode(record.encode(secret), type=ReleasedSecret)
     secret, _ = record.add_version(
         Config(), record.decode_secret(record.encode(released)), NOW, Author("bob", "update")
@@ -81,7 +81,7 @@ def test_a_record_that_an_earlier_release_rewrote_names_no_wrong_author():
 
 
 def test_authors_are_stored_once_and_leave_with_their_versions():
-    secret = Secret("id", NOW, NOW)
+    secret = SecretMetadata("id", NOW, NOW)
     for number in range(200):
         secret, _ = record.add_version(Config(), secret, NOW, Author(f"user-{number // 5}", "update"))
     assert len(secret.authors) <= 3
@@ -94,9 +94,9 @@ def test_authors_are_stored_once_and_leave_with_their_versions():
 def test_the_largest_record_fits_and_loses_only_its_oldest_authors():
     config = Config(max_versions=VERSIONS_MAX)
     custom = {f"{number:0128}": "x" * 512 for number in range(64)}
-    old_versions = (record.Version(NOW, NOW, True, 1 << 30, 1 << 30),) * VERSIONS_MAX
-    secret = Secret("id", NOW, NOW, VERSIONS_MAX, versions=old_versions, custom=custom)
-    tail = Secret("id", NOW, NOW)
+    old_versions = (record.SecretVersion(NOW, NOW, True, 1 << 30, 1 << 30),) * VERSIONS_MAX
+    secret = SecretMetadata("id", NOW, NOW, VERSIONS_MAX, versions=old_versions, custom=custom)
+    tail = SecretMetadata("id", NOW, NOW)
     for number in range(AUTHORS_MAX + 2):
         author = Author("\U0001f511" * ACTOR_CHARACTERS_MAX, "undelete", client_id=f"{number:044}")
         tail, _ = record.add_version(config, tail, NOW, author)

@@ -44,19 +44,19 @@ async def test_a_secret_is_there_before_it_is_upgraded(v1):
 
 
 async def test_requests_are_refused_until_it_is_done(v1, monkeypatch):
-    monkeypatch.setattr(upgrade, "STEP_SECRETS_MAX", 2)
+    monkeypatch.setattr(upgrade, "BATCH_SECRETS_MAX", 2)
     for number in range(7):
         await v1.request("update", f"s{number}", {"v": number})
     v2 = as_v2(v1)
     with pytest.raises(BadRequest, match="Upgrading from non-versioned to versioned data"):
-        await upgrade.finish(v2.engine, seconds_max=-1)
+        await upgrade.finish_upgrade(v2.engine, seconds_max=-1)
     assert len(v2.view.walk("unversioned/")) == 7
     assert (await v2.body("read", "data/s6"))["data"] == {"v": 6}
     assert v2.engine.is_upgraded
 
 
 async def test_requests_that_meet_the_upgrade_together_do_not_disturb_it(v1, monkeypatch):
-    monkeypatch.setattr(upgrade, "STEP_SECRETS_MAX", 3)
+    monkeypatch.setattr(upgrade, "BATCH_SECRETS_MAX", 3)
     for number in range(20):
         await v1.request("update", f"s{number}", {"v": number})
     v2 = as_v2(v1)

@@ -3,7 +3,7 @@
 from support.node import running_node
 
 from strongroom_node.engines.pki import conditional
-from strongroom_node.engines.pki.conditional import SETTLED_SECONDS
+from strongroom_node.engines.pki.conditional import STABLE_AFTER_SECONDS
 
 ROOT = {"common_name": "R", "key_type": "ec", "ttl": "700h"}
 
@@ -22,7 +22,7 @@ async def test_a_client_that_has_a_file_gets_no_other():
         files = ("ca", "ca/pem", "ca_chain", "issuer/default/der", "crl", "crl/pem", "issuer/default/crl/der")
         for path in files:
             assert await fetch(path) == (200, ""), "it may change again in this second"
-        node.time += SETTLED_SECONDS
+        node.time += STABLE_AFTER_SECONDS
         times = {path: (await fetch(path))[1] for path in files}
         for path, time in times.items():
             assert await fetch(path, time) == (304, time)
@@ -35,7 +35,7 @@ async def test_a_client_that_has_a_file_gets_no_other():
 
 
 async def test_few_times_are_kept(authority, monkeypatch):
-    monkeypatch.setattr(conditional, "KEPT_MAX", 2)
+    monkeypatch.setattr(conditional, "CACHE_ENTRIES_MAX", 2)
     for path in ("ca", "ca/pem", "crl", "crl/pem"):
         assert (await authority.request("read", path)).raw.status == 200
         assert len(authority.engine.files) <= 2

@@ -6,25 +6,31 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import Allowed, Asked, KeyKind, decide, name_refusal
-from strongroom_node.engines.pki.x509.validity import Limits, Wish
+from strongroom_node.engines.pki.role_policy import (
+    ApprovedRequest,
+    CertificateRequest,
+    KeySpec,
+    evaluate_request,
+    find_violated_rule,
+)
+from strongroom_node.engines.pki.x509.validity import ValidityLimits, ValidityRequest
 
 NOW = 1_700_000_000
-LIMITS = Limits(ttl_default=3600, ttl_max=7200, issuer_ends=NOW + 100_000)
+LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200, issuer_ends=NOW + 100_000)
 SUB = {"allowed_domains": ("example.com",), "allow_subdomains": True, "allow_localhost": False}
 
 
 def refused(role=None, limits=LIMITS, display_name="", **asked):
     """The first refusal, as its text and the name of its rule; None if there is none."""
     asked = {"common_name": "a.example.com", **asked}
-    found = decide(Role(**{**SUB, **(role or {})}), Asked(**asked), display_name, limits, NOW)
-    return None if isinstance(found, Allowed) else (found[0].text, found[0].rule.partition(":")[0])
+    found = evaluate_request(Role(**{**SUB, **(role or {})}), CertificateRequest(**asked), display_name, limits, NOW)
+    return None if isinstance(found, ApprovedRequest) else (found[0].text, found[0].rule.partition(":")[0])
 
 
 def allowed(role=None, limits=LIMITS, display_name="", **asked):
     asked = {"common_name": "a.example.com", **asked}
-    found = decide(Role(**{**SUB, **(role or {})}), Asked(**asked), display_name, limits, NOW)
-    assert isinstance(found, Allowed), found
+    found = evaluate_request(Role(**{**SUB, **(role or {})}), CertificateRequest(**asked), display_name, limits, NOW)
+    assert isinstance(found, ApprovedRequest), found
     return found
 
 
@@ -75,25 +81,25 @@ def allowed(role=None, limits=LIMITS, display_name="", **asked):
     ],
 )
 def test_a_name_and_its_rule(role, name, rule):
-    assert name_refusal(Role(**role), name, "").partition(":")[0] == rule
+    assert find_violated_rule(Role(**role), name, "").partition(":")[0] == rule
 
 
 def test_the_display_name_of_a_token():
     role = Role(allow_token_displayname=True, allow_localhost=False)
     below = Role(allow_token_displayname=True, allow_localhost=False, allow_subdomains=True)
-    assert not name_refusal(role, "ann.org", "ann.org")
-    assert name_refusal(role, "a.ann.org", "ann.org")
-    assert not name_refusal(below, "a.ann.org", "ann.org")
-    assert not name_refusal(below, "*.ann.org", "ann.org")
-    assert name_refusal(below, "bob.org", "ann.org")
-    assert name_refusal(below, "bob.org.", ""), "a token without a name allows nothing"
+    assert not find_violated_rule(role, "ann.org", "ann.org")
+    assert find_violated_rule(role, "a.ann.org", "ann.org")
+    assert not find_violated_rule(below, "a.ann.org", "ann.org")
+    assert not find_violated_rule(below, "*.ann.org", "ann.org")
+    assert find_violated_rule(below, "bob.org", "ann.org")
+    assert find_violated_rule(below, "bob.org.", ""), "a token without a name allows nothing"
 
 
 @given(st.text(alphabet="ab*.@-E\0 ", max_size=20), st.sampled_from([SUB, {"allowed_domains": ("b.a",)}]))
 def test_what_is_allowed_belongs_to_a_domain(name, role):
     role = {**role, "allow_localhost": False, "allow_subdomains": True}
     domain = role["allowed_domains"][0]
-    if not name_refusal(Role(**role), name, ""):
+    if not find_violated_rule(Role(**role), name, ""):
         assert name.lower().endswith("." + domain)
         assert name.count("@") <= 1
 
@@ -198,17 +204,19 @@ def test_other_names_serial_numbers_and_user_ids():
 
 
 def test_keys_of_csrs():
-    assert refused(key=KeyKind("ec", 256)) == ("role requires keys of type rsa", "key_type")
-    assert refused({"key_type": "any"}, key=KeyKind("rsa", 1024))[1] == "key_bits"
-    assert refused({"key_type": "ec", "key_bits": 384}, key=KeyKind("ec", 256))[1] == "key_bits"
-    for kind in (KeyKind("rsa", 4096), KeyKind("ec", 224), KeyKind("ed25519", 0)):
+    assert refused(key=KeySpec("ec", 256)) == ("role requires keys of type rsa", "key_type")
+    assert refused({"key_type": "any"}, key=KeySpec("rsa", 1024))[1] == "key_bits"
+    assert refused({"key_type": "ec", "key_bits": 384}, key=KeySpec("ec", 256))[1] == "key_bits"
+    for kind in (KeySpec("rsa", 4096), KeySpec("ec", 224), KeySpec("ed25519", 0)):
         assert allowed({"key_type": "any"}, key=kind)
 
 
 def test_all_refusals_are_found_in_order():
-    found = decide(
+    found = evaluate_request(
         Role(allow_localhost=False),
-        Asked(common_name="evil.com", serial_number="1", addresses=("x",), uris=("a:b",), times=Wish(ttl=10**9)),
+        CertificateRequest(
+            common_name="evil.com", serial_number="1", addresses=("x",), uris=("a:b",), times=ValidityRequest(ttl=10**9)
+        ),
         "",
         replace(LIMITS, ttl_max=10**9),
         NOW,
@@ -230,5 +238,5 @@ def test_all_refusals_are_found_in_order():
 )
 def test_what_no_certificate_can_have_is_compared_with_nothing(asked):
     """Millions of names fit into a request: each one compared with each domain would stop the node for minutes."""
-    found = decide(Role(allowed_domains=("example.com",)), Asked(**asked), "", LIMITS, NOW)
+    found = evaluate_request(Role(allowed_domains=("example.com",)), CertificateRequest(**asked), "", LIMITS, NOW)
     assert [refusal.text for refusal in found] == ["a certificate has at most 100 names"]

@@ -16,7 +16,9 @@ def rabbitmq():
 @pytest.fixture
 async def node(rabbitmq, monkeypatch):
     """A node with the engine at `rabbitmq/`, configured."""
-    monkeypatch.setattr(credentials, "WAIT_SECONDS", 0.01)  # a removal waits so long for questions that are under way
+    monkeypatch.setattr(
+        credentials, "IN_FLIGHT_SECONDS_MAX", 0.01
+    )  # a removal waits so long for questions that are under way
     async with running_node() as made:
         made.core.parts.plugins.register(ENGINE)
         await made.ask("update", "sys/mounts/rabbitmq", type="rabbitmq")

@@ -83,7 +83,10 @@ async def test_no_name_is_a_pattern(node, rabbitmq):
 async def test_a_user_that_is_there_is_spared(node, rabbitmq):
     rabbitmq.users[user := f"app-{int(node.time)}"] = {"password": "own"}
     await node.ask(
-        "update", "rabbitmq/config/connection", username_template="app-{{ unix_time }}", **rabbitmq.connection
+        "update",
+        "rabbitmq/config/connection",
+        username_template="app-{{ unix_time }}",
+        **rabbitmq.connection,
     )
     assert "has a user" in (await node.refusal("read", "rabbitmq/creds/app")).messages[0]
     await remove_all(node)
@@ -92,7 +95,10 @@ async def test_a_user_that_is_there_is_spared(node, rabbitmq):
 
 async def test_a_wrong_administrator_is_the_operators_to_mend(node, rabbitmq):
     await node.ask(
-        "update", "rabbitmq/config/connection", **rabbitmq.connection | {"password": "x"}, verify_connection=False
+        "update",
+        "rabbitmq/config/connection",
+        **rabbitmq.connection | {"password": "x"},
+        verify_connection=False,
     )
     refusal = await node.refusal("read", "rabbitmq/creds/app")
     assert isinstance(refusal, SystemRejected)
@@ -102,7 +108,10 @@ async def test_a_wrong_administrator_is_the_operators_to_mend(node, rabbitmq):
 async def test_a_user_is_not_taken_for_removed_because_somebody_else_answers(node, rabbitmq):
     made = await node.ask("read", "rabbitmq/creds/app")
     lease = {"lease_id": made.secret.lease_id}
-    elsewhere = rabbitmq.connection | {"connection_uri": f"{rabbitmq.address}/moved", "verify_connection": False}
+    elsewhere = rabbitmq.connection | {
+        "connection_uri": f"{rabbitmq.address}/moved",
+        "verify_connection": False,
+    }
     await node.ask("update", "rabbitmq/config/connection", **elsewhere)
     assert isinstance(await node.refusal("update", "sys/leases/revoke", sync=True, **lease), SystemRejected)
     await node.ask("update", "rabbitmq/config/connection", **rabbitmq.connection)

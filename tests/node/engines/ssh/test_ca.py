@@ -11,7 +11,10 @@ from strongroom_node.sdk.errors import BadRequest
 
 
 def pair(private):
-    return {"private_key": keypair.private_text(private), "public_key": keypair.public_text(private.public_key())}
+    return {
+        "private_key": keypair.encode_private_key(private),
+        "public_key": keypair.encode_public_key(private.public_key()),
+    }
 
 
 async def test_keys_are_made_once(ssh):
@@ -51,7 +54,7 @@ async def test_what_is_no_key_is_refused(ssh):
 
 
 async def test_the_private_key_is_not_printed():
-    assert "secret" not in repr(ca.Stored(private=b"secret", public="ssh-ed25519 A"))
+    assert "secret" not in repr(ca.StoredCA(private=b"secret", public="ssh-ed25519 A"))
 
 
 def broken(key):
@@ -73,10 +76,10 @@ async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
     key = rsa.generate_private_key(65537, 2048)
     good = pair(key)
     with pytest.raises(BadRequest, match="could not parse private_key"):
-        await ssh.request("update", "config/ca", {**good, "private_key": keypair.private_text(broken(key))})
+        await ssh.request("update", "config/ca", {**good, "private_key": keypair.encode_private_key(broken(key))})
     assert await ssh.request("update", "config/ca", good) is None
     costs = []
-    for read in (lambda text: load_pem_private_key(text.encode(), None), keypair.read_private):
+    for read in (lambda text: load_pem_private_key(text.encode(), None), keypair.parse_private_key):
         began = time.thread_time()
         for _ in range(3):
             read(good["private_key"])

@@ -13,7 +13,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
-KEY = keypair.public_text(ed25519.Ed25519PrivateKey.generate().public_key())
+KEY = keypair.encode_public_key(ed25519.Ed25519PrivateKey.generate().public_key())
 FIDO = "sk-ssh-ed25519@openssh.com AAAAGnNrLXNzaC1lZDI1NTE5QG9wZW5zc2guY29tAAAAIHM93X3Xd4fwewDN//hIGHwT73M2jh8tScq9P3HQC6dmAAAABHNzaDo="
 
 
@@ -156,9 +156,9 @@ async def test_what_is_no_key_of_ours_is_refused(ssh, role):
 
 async def test_sizes_of_keys(ssh, role):
     texts = {
-        "rsa": keypair.public_text(rsa.generate_private_key(65537, 2048).public_key()),
-        "p256": keypair.public_text(ec.generate_private_key(ec.SECP256R1()).public_key()),
-        "p384": keypair.public_text(ec.generate_private_key(ec.SECP384R1()).public_key()),
+        "rsa": keypair.encode_public_key(rsa.generate_private_key(65537, 2048).public_key()),
+        "p256": keypair.encode_public_key(ec.generate_private_key(ec.SECP256R1()).public_key()),
+        "p384": keypair.encode_public_key(ec.generate_private_key(ec.SECP384R1()).public_key()),
         "ed25519": KEY,
     }
     for lengths, allowed in (

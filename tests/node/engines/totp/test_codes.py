@@ -45,7 +45,7 @@ async def test_a_used_code_stays_used_as_long_as_it_would_count(totp, clock, cod
     assert await totp.body("update", "code/k", {"code": code}) == {"valid": False}
     newest = (await totp.body("read", "code/k"))["code"]
     assert await totp.body("update", "code/k", {"code": newest}) == {"valid": True}
-    assert len(totp.engine.key("k").used) == 2, "what counts no more is forgotten"
+    assert len(totp.engine.get_key("k").used) == 2, "what counts no more is forgotten"
 
 
 async def test_writing_the_same_secret_again_makes_no_code_good_again(totp, code):

@@ -10,8 +10,8 @@ from support.mounted import json_of
 from support.transit import b64
 
 from strongroom_node.engines.transit import batch
-from strongroom_node.engines.transit.encrypt import Plain
-from strongroom_node.engines.transit.material import Stored
+from strongroom_node.engines.transit.encrypt import EncryptItem
+from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.sdk.errors import BadRequest, RequestError, UnsupportedPath
 from strongroom_node.sdk.names import NAME_CHARACTERS_MAX
 from strongroom_storage.errors import InputRefused
@@ -247,14 +247,14 @@ async def test_a_backup_cannot_name_another_place(transit):
 async def test_nothing_prints_a_key(transit):
     await transit.key(exportable=True)
     secret = (await transit.get("export/encryption-key/k"))["keys"]["1"]
-    version = transit.engine.version(transit.engine.key("k"), 1)
+    version = transit.engine.get_version(transit.engine.get_key("k"), 1)
     raw = base64.b64decode(secret)
     for shown in (repr(version), repr(version.stored), str(version.stored), repr(version._cipher), f"{version!s}"):
         assert secret not in shown
         assert repr(raw)[2:-1] not in shown
         assert raw.hex() not in shown
-    assert "hidden" not in repr(Plain(plaintext="hidden"))
-    assert repr(Stored(type="hmac", secret=b"hidden")) == "<Stored version of type hmac>"
+    assert "hidden" not in repr(EncryptItem(plaintext="hidden"))
+    assert repr(VersionRecord(type="hmac", secret=b"hidden")) == "<Stored version of type hmac>"
 
 
 async def test_errors_hold_nothing_of_what_was_sent(transit):

@@ -298,7 +298,7 @@ def test_whatever_stands_in_a_backup_it_is_read_or_refused(documents, data):
         elif isinstance(place, dict):
             del place[last]
     try:
-        _, key, stored = gojson.read(json.dumps(document).encode())
+        _, key, stored = gojson.decode_backup(json.dumps(document).encode())
     except BadRequest:
         return
     assert len(stored) == len(key.created)

@@ -7,7 +7,7 @@ import pytest
 from support.transit import b64
 
 from strongroom_node.engines.transit import batch
-from strongroom_node.engines.transit.key_types import KINDS
+from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation
 
@@ -88,7 +88,7 @@ async def test_every_item_of_a_batch_has_a_nonce_of_its_own(transit, kind):
     items = [{"plaintext": "aGk=", "key_version": number % 3} for number in range(2 * batch.SLICE_ITEMS + 1)]
     _, results = await transit.batch("encrypt/k", [{"plaintext": "%"}, *items])
     texts = [result["ciphertext"] for result in results[1:]]
-    size = KINDS[kind].nonce_bytes
+    size = KEY_TYPES[kind].nonce_bytes
     assert len({base64.b64decode(text.split(":")[2])[:size] for text in texts}) == len(items)
     assert [await transit.decrypt(text) for text in texts[-3:]] == [b"hi"] * 3
 
@@ -343,7 +343,7 @@ async def test_large_bodies_leave_the_event_loop(transit):
 
 async def test_other_requests_have_their_turn_during_a_long_batch(transit, monkeypatch):
     """As often as its items take long."""
-    monkeypatch.setattr(batch, "TURN_SECONDS", 0.0)
+    monkeypatch.setattr(batch, "YIELD_INTERVAL_SECONDS", 0.0)
     await transit.key()
     turns = 0
 

@@ -12,7 +12,7 @@ from support.mounted import Clock, a_mount, open_memory
 from support.transit import Transit
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
-from strongroom_node.engines.transit.key_types import KINDS
+from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import InputRefused
 
@@ -59,7 +59,7 @@ OPERATIONS = ("read", "update", "delete", "list")
 
 @cache
 def wrapping_key():
-    return versions.encode(versions.generate(KINDS["rsa-2048"], 0))
+    return versions.encode(versions.generate_material(KEY_TYPES["rsa-2048"], 0))
 
 
 async def keys_of(transit):

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.transit import b64
 
 from strongroom_node.engines.transit import versions, wrapping
-from strongroom_node.engines.transit.key_types import KINDS
+from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_storage.crypto.entropy import random_bytes
 
 RSA = rsa.generate_private_key(65537, 2048)
@@ -47,7 +47,7 @@ class Wrapper:
 @cache
 def wrapping_key():
     """RSA-4096 takes seconds to make; every mount of this file has this one."""
-    return versions.encode(versions.generate(KINDS["rsa-4096"], 0))
+    return versions.encode(versions.generate_material(KEY_TYPES["rsa-4096"], 0))
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ async def wrap(transit):
 
 
 async def test_the_wrapping_key_is_made_once(transit, monkeypatch):
-    monkeypatch.setattr(wrapping, "WRAPPING_KIND", KINDS["rsa-2048"])
+    monkeypatch.setattr(wrapping, "WRAPPING_KEY_TYPE", KEY_TYPES["rsa-2048"])
     first = await transit.get("wrapping_key")
     assert first == await transit.get("wrapping_key")
     assert transit.system.blocking_calls == 1
@@ -103,11 +103,11 @@ async def test_every_family(transit, wrap, kind, secret):
     assert (await transit.get("keys/k"))["type"] == kind
     if kind == "hmac":
         assert (await transit.get("keys/k"))["key_size"] == 100
-    if KINDS[kind].signs:
+    if KEY_TYPES[kind].signs:
         signature = (await transit.post("sign/k", input="aGk="))["signature"]
         assert (await transit.post("verify/k", input="aGk=", signature=signature))["valid"]
-    stored = transit.engine.stored(transit.engine.key("k"), 1)
-    assert wrapping.material(stored) == secret
+    stored = transit.engine.read_version_record(transit.engine.get_key("k"), 1)
+    assert wrapping.encode_key_material(stored) == secret
 
 
 @pytest.mark.parametrize(
@@ -321,9 +321,9 @@ async def test_a_key_moves_from_one_mount_to_another(transit, other, wrap, kind)
     assert wrapped.keys() == {"1", "2"}
     await transit.request("update", "keys/copy/import", {"type": kind, "ciphertext": wrapped["1"]})
     await transit.request("update", "keys/copy/import_version", {"ciphertext": wrapped["2"]})
-    if KINDS[kind].encrypts:
+    if KEY_TYPES[kind].encrypts:
         assert await transit.decrypt(await other.encrypt(b"hi", "src"), "copy") == b"hi"
-    if KINDS[kind].signs:
+    if KEY_TYPES[kind].signs:
         signature = (await other.post("sign/src", input="aGk="))["signature"]
         assert (await transit.post("verify/copy", input="aGk=", signature=signature))["valid"]
     if kind == "hmac":

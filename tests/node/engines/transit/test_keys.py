@@ -6,7 +6,7 @@ import pytest
 from support.mounted import json_of
 
 from strongroom_node.engines.transit import record
-from strongroom_node.engines.transit.key_types import KINDS, Family
+from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.sdk.errors import BadRequest
 
 DEFAULTS = {
@@ -45,7 +45,7 @@ async def test_an_existing_key_is_left_alone(transit):
 
 
 @pytest.mark.parametrize(
-    "kind", [kind for kind in KINDS.values() if kind.family is not Family.RSA], ids=lambda k: k.name
+    "kind", [kind for kind in KEY_TYPES.values() if kind.family is not KeyFamily.RSA], ids=lambda k: k.name
 )
 async def test_every_type(transit, kind):
     made = await transit.key(type=kind.name, **({"key_size": 64} if kind.name == "hmac" else {}))

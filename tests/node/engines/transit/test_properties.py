@@ -11,10 +11,10 @@ from support.mounted import Clock, a_mount, open_memory
 from support.transit import Transit, b64
 
 from strongroom_node.engines.transit import ENGINE
-from strongroom_node.engines.transit.key_types import KINDS, Family
+from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.sdk.errors import BadRequest
 
-CIPHERS = [kind.name for kind in KINDS.values() if kind.family is Family.AEAD]
+CIPHERS = [kind.name for kind in KEY_TYPES.values() if kind.family is KeyFamily.AEAD]
 EXAMPLES = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 
 

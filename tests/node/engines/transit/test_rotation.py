@@ -80,7 +80,7 @@ async def test_keys_that_are_put_aside_or_deleted_do_not_rotate(transit, clock):
     assert await latest(transit, "aside") == 2
 
 
-@pytest.mark.parametrize("count", [1, rotation.PAGE, 2 * rotation.PAGE + 3])
+@pytest.mark.parametrize("count", [1, rotation.PAGE_SIZE, 2 * rotation.PAGE_SIZE + 3])
 async def test_many_keys_in_pages(transit, clock, count):
     for number in range(count):
         await transit.key(f"k{number}", auto_rotate_period=HOUR)

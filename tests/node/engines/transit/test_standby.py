@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.engines.transit import ENGINE, versions, wrapping
-from strongroom_node.engines.transit.key_types import KINDS
+from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.sdk.path import Where
 from strongroom_storage.errors import NotActive
 
@@ -16,7 +16,7 @@ async def standby(transit, store, monkeypatch):
     await transit.key("e", type="ed25519")
     await transit.key("r", type="rsa-2048", exportable=True)
     with transit.view.transaction() as tx:
-        tx.put(wrapping.WRAPPING_KEY, versions.encode(versions.generate(KINDS["rsa-2048"], 0)))
+        tx.put(wrapping.WRAPPING_KEY, versions.encode(versions.generate_material(KEY_TYPES["rsa-2048"], 0)))
     await tx.commit()
     transit.text = await transit.encrypt(b"hi")
     transit.signature = (await transit.post("sign/e", input="aGk="))["signature"]
@@ -87,7 +87,7 @@ def test_every_use_of_a_key_is_answered_where_it_lands():
 
 async def test_what_writes_after_all_ends_before_anything_is_made(standby, monkeypatch):
     made = []
-    monkeypatch.setattr(versions, "generate", lambda *given: made.append(given))
+    monkeypatch.setattr(versions, "generate_material", lambda *given: made.append(given))
     for operation, path, fields in (("update", "encrypt/new", {"plaintext": "aGk="}), ("read", "backup/k", {})):
         with pytest.raises(NotActive):
             await standby.request(operation, path, fields)
@@ -109,11 +109,11 @@ async def test_keys_and_ciphers_are_kept_between_requests(transit, monkeypatch):
     """Nothing is decrypted or decoded again while nothing changes; a change is seen at once."""
     await transit.key()
     await transit.encrypt(b"hi")
-    version = transit.engine.version(transit.engine.key("k"), 1)
+    version = transit.engine.get_version(transit.engine.get_key("k"), 1)
     await transit.encrypt(b"hi")
-    assert transit.engine.version(transit.engine.key("k"), 1) is version
+    assert transit.engine.get_version(transit.engine.get_key("k"), 1) is version
     await transit.key("other")
-    assert transit.engine.version(transit.engine.key("k"), 1) is version
+    assert transit.engine.get_version(transit.engine.get_key("k"), 1) is version
     await transit.post("keys/k/rotate")
     assert (await transit.encrypt(b"hi")).startswith("vault:v2:")
-    assert transit.engine.version(transit.engine.key("k"), 1) is version
+    assert transit.engine.get_version(transit.engine.get_key("k"), 1) is version

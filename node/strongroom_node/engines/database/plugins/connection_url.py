@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Final
 from urllib.parse import parse_qsl
 
-from strongroom_node.engines.database.plugins.port import USERNAME, Address, ConnectionURL
+from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, DatabaseAddress
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.conninfo import (
     SYSTEM_CAS,
@@ -50,7 +50,7 @@ _MYSQL_TLS: Final = {
 }
 
 
-def read_postgresql(url: str) -> ConnectionURL:
+def parse_postgresql_url(url: str) -> ConnectionURL:
     """Parse a URL, or a list such as `host=db dbname=app`. Raises BadRequest."""
     with _guard_parsing(url):
         info = resolve_parameters(parse_parameters(url))
@@ -58,12 +58,12 @@ def read_postgresql(url: str) -> ConnectionURL:
     _reject_options(info.options)
     username, username_format = _split_username(info.user)
     tls, settings = info.sslmode or "prefer", tuple(info.settings.items())
-    address = Address(_limit_hosts(info.hosts), info.dbname, tls, settings, username_format)
+    address = DatabaseAddress(_limit_hosts(info.hosts), info.dbname, tls, settings, username_format)
     is_percent_encoded = url.lstrip().startswith(("postgres://", "postgresql://"))
     return ConnectionURL(template, address, username, info.password, info.unsupported, is_percent_encoded)
 
 
-def read_mysql(url: str) -> ConnectionURL:
+def parse_mysql_dsn(url: str) -> ConnectionURL:
     """Parse a data source name in the format of Go's MySQL driver. Raises BadRequest."""
     with _guard_parsing(url):
         match = _MYSQL.fullmatch(url.rstrip())
@@ -82,7 +82,7 @@ def read_mysql(url: str) -> ConnectionURL:
     if tls is None:
         raise BadRequest("tls is true, false, skip-verify or preferred; what is trusted is said by tls_ca")
     username, username_format = _split_username(match["user"] or "")
-    address = Address(_limit_hosts(hosts), match["database"], tls, (), username_format)
+    address = DatabaseAddress(_limit_hosts(hosts), match["database"], tls, (), username_format)
     return ConnectionURL(template, address, username, password)
 
 
@@ -106,7 +106,7 @@ def _reject_options(options: Mapping[str, str]) -> None:
 
 
 def _split_username(user: str) -> tuple[str, str]:
-    """Return a URL's user and `Address.username_format`; Azure's servers, for one, need `{{username}}@server`."""
+    """Return a URL's user and `DatabaseAddress.username_format`; Azure, for example, needs `{{username}}@server`."""
     return (USERNAME, user) if USERNAME in user else (user, USERNAME)
 
 

@@ -11,37 +11,37 @@ import structlog
 from pymysql.constants import CLIENT
 from pymysql.err import Error, OperationalError
 
-from strongroom_node.engines.database.plugins.connection_url import read_mysql
+from strongroom_node.engines.database.plugins.connection_url import parse_mysql_dsn
 from strongroom_node.engines.database.plugins.port import (
-    SILENCE_SECONDS,
-    Address,
-    Change,
+    CHANGE_TIMEOUT_SECONDS,
     ConnectionLimitReached,
+    DatabaseAddress,
+    DatabasePlugin,
     PartlyApplied,
-    PasswordWrong,
-    Plugin,
-    Removal,
-    Server,
-    StatementRefused,
+    PasswordRejected,
+    ServerInfo,
+    StatementRejected,
     TLSFiles,
+    UserChange,
+    UserRemoval,
 )
-from strongroom_node.engines.database.plugins.tls import client_context
-from strongroom_node.engines.database.redaction import cleaned
-from strongroom_node.engines.database.statements import MYSQL, Statement, quoted
+from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.engines.database.redaction import redact_message
+from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
-_AWAY: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
+_UNREACHABLE: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
 """Disk or table full, too many connections, read-only, shutting down, or connection lost."""
 _BUSY: Final = frozenset({1205, 1213, 1969, 3024})
-_NO_RIGHT: Final = frozenset({1142, 1143, 1227})
+_ACCESS_DENIED: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
 _USER_LIMITS: Final = frozenset({1203, 1226})
 _NO_SUCH_SESSION: Final = 1094
 _NO_TLS: Final = 2026
 
 _CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
-_IDLE_SECONDS: Final = 600
+_IDLE_TIMEOUT_SECONDS: Final = 600
 """Idle timeout, so that the server closes the session if this node dies."""
 
 _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRANT ", "REVOKE ", "FLUSH ")
@@ -86,13 +86,17 @@ class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has 
 
 
 class MySQLSession:
-    """A MySQL session. See `port.Session`."""
+    """A MySQL session. See `port.DatabaseSession`."""
 
     def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
         self._connection = connection
-        self.server = Server(may_outlast=not is_mariadb)  # MySQL applies timeouts only to reads
-        limits = [f"wait_timeout = {SILENCE_SECONDS}", f"lock_wait_timeout = {SILENCE_SECONDS}", _SQL_MODE]
-        limits += [f"max_statement_time = {SILENCE_SECONDS}"] if is_mariadb else []
+        self.server = ServerInfo(may_outlast=not is_mariadb)  # MySQL applies timeouts only to reads
+        limits = [
+            f"wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
+            f"lock_wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
+            _SQL_MODE,
+        ]
+        limits += [f"max_statement_time = {CHANGE_TIMEOUT_SECONDS}"] if is_mariadb else []
         self._is_mariadb = is_mariadb
         self._may_have_state = False
         self._limits = f"SET SESSION {', '.join(limits)}"
@@ -115,53 +119,53 @@ class MySQLSession:
             await self._query(self._limits)
             return not (await self._query("SELECT @@global.read_only"))[0][0]
 
-    async def run(self, change: Change) -> None:
+    async def run(self, change: UserChange) -> None:
         """Run the statements one by one."""
         await self._run(change, change.statements[:1])
         try:
             await self._run(change, change.statements[1:])
-        except StatementRefused as error:
+        except StatementRejected as error:
             raise PartlyApplied(*error.messages) from None
-        await self._rest()
+        await self._restore_idle_timeout()
 
-    async def _run(self, change: Change, statements: Sequence[str]) -> None:
+    async def _run(self, change: UserChange, statements: Sequence[str]) -> None:
         self._may_have_state |= not _is_stateless(change)
         with _translate_errors(change):
             for statement in statements:
                 await self._query(statement)
 
-    async def _rest(self) -> None:
+    async def _restore_idle_timeout(self) -> None:
         with _translate_errors():
-            await self._query(f"SET SESSION wait_timeout = {_IDLE_SECONDS}")
+            await self._query(f"SET SESSION wait_timeout = {_IDLE_TIMEOUT_SECONDS}")
 
-    async def draft(self, change: Change, mark: str) -> None:
+    async def prepare_user(self, change: UserChange, mark: str) -> None:
         """Do nothing: MySQL commits a user as soon as its statement runs."""
 
-    async def make(self, change: Change, mark: str) -> None:  # noqa: ARG002  -- MySQL users carry no mark
+    async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- MySQL users carry no mark
         """Run the creation statements. A failure drops the partial user, so the name must not exist beforehand."""
         with _translate_errors(change):
             accounts = await self._query_accounts(_quote_string(change.username))
         if accounts:
-            raise StatementRefused(f'user "{change.username}" already exists')
+            raise StatementRejected(f'user "{change.username}" already exists')
         if accounts is None and _is_host_restricted(change):
-            raise StatementRefused(
+            raise StatementRejected(
                 "users who may come from certain hosts only are found in mysql.user: grant SELECT on it"
             )
         count = next((n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1)
         await self._run(change, change.statements[:count])  # if CREATE USER fails, a user of that name is not ours
         try:
             await self._run(change, change.statements[count:])
-            await self._rest()
-        except (StatementRefused, Unavailable) as error:
+            await self._restore_idle_timeout()
+        except (StatementRejected, Unavailable) as error:
             if isinstance(error, SystemUnreachable):
                 raise
             if change.rollback:
                 self._may_have_state = True
-                with suppress(StatementRefused):
+                with suppress(StatementRejected):
                     await self._run(change, change.rollback)
             try:
                 await self._drop_users([change.username])
-            except StatementRefused:
+            except StatementRejected:
                 raise PartlyApplied(*error.messages) from None  # the user is still there
             raise
 
@@ -170,7 +174,7 @@ class MySQLSession:
         with _translate_errors():
             return bool(await self._query_accounts(_quote_string(username)))
 
-    async def remove(self, removals: Sequence[Removal]) -> None:
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove users with the operator's statements, or else with DROP USER.
 
         A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
@@ -186,18 +190,18 @@ class MySQLSession:
             if is_due:
                 try:
                     await self._run(removal.change, removal.change.statements)
-                except StatementRefused:
+                except StatementRejected:
                     await self._lock_out([removal.change.username])
                     raise
         if default:
             try:
                 await self._drop_users(default)
-            except StatementRefused:
+            except StatementRejected:
                 await self._lock_out(default)  # MySQL does not drop the definer of a view or routine
                 raise
         if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
             await self._end_sessions(usernames)
-        await self._rest()
+        await self._restore_idle_timeout()
 
     async def _find_accounts(self, usernames: Sequence[str]) -> list[str]:
         accounts = await self._query_accounts(", ".join(map(_quote_string, usernames))) or [
@@ -206,7 +210,7 @@ class MySQLSession:
         return [f"{_quote_string(name)}@{_quote_string(host)}" for name, host in accounts]
 
     async def _drop_users(self, usernames: Sequence[str]) -> None:
-        with _translate_errors(Change("", written="\n".join(usernames))):
+        with _translate_errors(UserChange("", written="\n".join(usernames))):
             await self._query(f"DROP USER IF EXISTS {', '.join(await self._find_accounts(usernames))}")
 
     async def _lock_out(self, usernames: Sequence[str]) -> None:
@@ -219,13 +223,13 @@ class MySQLSession:
                 f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM {account}",
                 f"SET DEFAULT ROLE NONE {'FOR' if self._is_mariadb else 'TO'} {account}",
             ):
-                with suppress(StatementRefused), _translate_errors():
+                with suppress(StatementRejected), _translate_errors():
                     await self._query(statement)
-        with suppress(StatementRefused):
+        with suppress(StatementRejected):
             await self._end_sessions(usernames)
 
     async def _end_sessions(self, usernames: Sequence[str]) -> None:
-        """Terminate the users' sessions. Raises StatementRefused if the connection's user lacks the privileges."""
+        """Terminate the users' sessions. Raises StatementRejected if the connection's user lacks the privileges."""
         try:
             with _translate_errors():
                 # Without PROCESS, the process list silently omits other users, whereas this query fails.
@@ -233,10 +237,10 @@ class MySQLSession:
                 for session_id, username, *_ in await self._query("SHOW PROCESSLIST"):
                     if username in usernames:
                         await self._kill_session(int(session_id))
-        except StatementRefused as error:
+        except StatementRejected as error:
             _log.warning("sessions of revoked users not terminated", required_privileges=_END_SESSIONS_PRIVILEGES)
             reason = "; ".join(error.messages)
-            raise StatementRefused(f"end_sessions needs {_END_SESSIONS_PRIVILEGES}: {reason}") from None
+            raise StatementRejected(f"end_sessions needs {_END_SESSIONS_PRIVILEGES}: {reason}") from None
 
     async def _kill_session(self, session_id: int) -> None:
         try:
@@ -250,20 +254,20 @@ class MySQLSession:
         try:
             rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({names})")  # noqa: S608
         except Error as error:
-            if _get_error_code(error) in _NO_RIGHT:
+            if _get_error_code(error) in _ACCESS_DENIED:
                 return None
             raise
         return [(str(name), str(host)) for name, host in rows]
 
-    async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
         """Return the users whose names start with `name_begin`, each with an empty mark."""
         with _translate_errors():
             begins = f"LEFT(user, {len(name_begin)}) = {_quote_string(name_begin)}"
             rows = await self._query(f"SELECT DISTINCT user FROM mysql.user WHERE {begins} ORDER BY 1 LIMIT {limit}")  # noqa: S608
-        await self._rest()
+        await self._restore_idle_timeout()
         return {str(name): "" for (name,) in rows}
 
-    async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
+    async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
         """Return pairs of these users and their roles, or none if the connection's user may not read them."""
         names = ", ".join(_quote_string(name) for name in usernames)
         user, role, table = (
@@ -273,7 +277,7 @@ class MySQLSession:
             rows = await self._query(f"SELECT {user}, {role} FROM mysql.{table} WHERE {user} IN ({names})")  # noqa: S608
         except Error:
             rows = ()
-        await self._rest()
+        await self._restore_idle_timeout()
         return {(str(user), str(role)) for user, role in rows}
 
     async def close(self) -> None:
@@ -281,23 +285,23 @@ class MySQLSession:
         with suppress(OSError, Error):
             await self._connection.ensure_closed()
 
-    def drop(self) -> None:
+    def abort(self) -> None:
         """Close the session immediately."""
         self._connection.close()
 
 
 class MySQL:
-    """The MySQL plugin. See `port.Plugin`."""
+    """The MySQL plugin. See `port.DatabasePlugin`."""
 
     dialect = MYSQL
     username_max = 80  # MariaDB's limit; MySQL enforces its own limit of 32
-    statement_seconds = 2 * SILENCE_SECONDS
+    statement_seconds = 2 * CHANGE_TIMEOUT_SECONDS
     username_template = '{{ printf "v-%s-%s-%s" (.DisplayName | truncate 4) (.RoleName | truncate 8) (random 16) }}'
     renew_statement = ""
     password_statement = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
-    read_url = staticmethod(read_mysql)
+    parse_url = staticmethod(parse_mysql_dsn)
 
-    def can_share_session(self, change: Change) -> bool:
+    def can_share_session(self, change: UserChange) -> bool:
         """Return whether the statements leave the session unchanged."""
         return _is_stateless(change)
 
@@ -305,7 +309,7 @@ class MySQL:
         """Return the statements with their placeholders filled in."""
         return tuple(statement.fill(values) for statement in statements)
 
-    async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> MySQLSession:
+    async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MySQLSession:
         """Log in to the first reachable host."""
         mode, tls = _resolve_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
@@ -316,7 +320,7 @@ class MySQL:
                 user=address.format_username(username),
                 password=password.encode().decode("latin-1"),  # the driver sends these characters as bytes
                 db=address.database or None,
-                ssl=client_context(mode, tls),
+                ssl=build_client_context(mode, tls),
                 autocommit=True,
                 charset="utf8mb4",
                 program_name="strongroom",
@@ -339,11 +343,11 @@ class LegacyMySQL(MySQL):
     username_template = '{{ printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16 }}'
 
 
-PLUGIN: Final[Plugin] = MySQL()
-LEGACY_PLUGIN: Final[Plugin] = LegacyMySQL()
+PLUGIN: Final[DatabasePlugin] = MySQL()
+LEGACY_PLUGIN: Final[DatabasePlugin] = LegacyMySQL()
 
 
-def _is_stateless(change: Change) -> bool:
+def _is_stateless(change: UserChange) -> bool:
     return all(command.startswith(_STATELESS_COMMANDS) for command in change.commands)
 
 
@@ -361,10 +365,10 @@ def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
 
 def _quote_string(value: str) -> str:
     """Quote a value as a string literal."""
-    return quoted(value.replace("\\", "\\\\"), "'")
+    return quote_sql(value.replace("\\", "\\\\"), "'")
 
 
-def _is_host_restricted(change: Change) -> bool:
+def _is_host_restricted(change: UserChange) -> bool:
     """Return whether the statements create a user that is restricted to specific hosts."""
     places = re.findall(
         rf"{re.escape(change.username)}['\"`]?\s*@\s*['\"`]?([^'\"`\s;,]*)", "\n".join(change.statements)
@@ -377,7 +381,7 @@ def _get_error_code(error: Error) -> int:
 
 
 @contextmanager
-def _translate_errors(change: Change | None = None, username: str = "") -> Iterator[None]:
+def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
     """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
     raised: Exception | None = None
     try:
@@ -390,14 +394,14 @@ def _translate_errors(change: Change | None = None, username: str = "") -> Itera
         raise raised
 
 
-def _convert_error(error: Error, change: Change | None, username: str) -> Exception:
+def _convert_error(error: Error, change: UserChange | None, username: str) -> Exception:
     code, said = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
-    asked = change or Change(username)
-    text = f"Error {code}: {cleaned(said, asked.written, (asked.username, username), asked.secrets)}"
-    if code in _AWAY:
+    asked = change or UserChange(username)
+    text = f"Error {code}: {redact_message(said, asked.written, (asked.username, username), asked.secrets)}"
+    if code in _UNREACHABLE:
         return SystemUnreachable(text)
     if code in _USER_LIMITS:
         return ConnectionLimitReached(text)
     if username:
-        return PasswordWrong(text) if code == _WRONG_PASSWORD else SystemRejected(text)
-    return Unavailable(text) if code in _BUSY else StatementRefused(text)
+        return PasswordRejected(text) if code == _WRONG_PASSWORD else SystemRejected(text)
+    return Unavailable(text) if code in _BUSY else StatementRejected(text)

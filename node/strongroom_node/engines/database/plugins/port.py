@@ -7,12 +7,12 @@ from typing import Final, Protocol
 from strongroom_node.engines.database.statements import Dialect, Statement
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
-SILENCE_SECONDS: Final = 5
+CHANGE_TIMEOUT_SECONDS: Final = 5
 """Idle timeout after which the database aborts an open change. It is also the timeout for one statement."""
 USERNAME: Final = "{{username}}"
 
 
-class StatementRefused(BadRequest):
+class StatementRejected(BadRequest):
     """The database rejected a statement, and no part of the change was applied."""
 
 
@@ -20,7 +20,7 @@ class PartlyApplied(BadRequest):
     """The database rejected a statement, and earlier statements of the change may be committed."""
 
 
-class PasswordWrong(SystemRejected):
+class PasswordRejected(SystemRejected):
     """The database rejected the login's credentials. MySQL reports a wrong host or certificate in the same way."""
 
 
@@ -29,7 +29,7 @@ class ConnectionLimitReached(SystemUnreachable):
 
 
 @dataclass(frozen=True, slots=True)
-class Address:
+class DatabaseAddress:
     """A database's address and connection settings. `hosts` lists the candidates for the writable server."""
 
     hosts: tuple[tuple[str, int], ...]
@@ -45,7 +45,7 @@ class Address:
         return self.username_format.replace(USERNAME, username)
 
     @property
-    def shown_hosts(self) -> str:
+    def formatted_hosts(self) -> str:
         """Return the hosts, formatted for messages."""
         return ",".join(f"{host}:{port}" for host, port in self.hosts)
 
@@ -55,7 +55,7 @@ class ConnectionURL:
     """A parsed connection URL. In `template`, the password is replaced by `{{password}}`."""
 
     template: str
-    address: Address
+    address: DatabaseAddress
     username: str
     password: str = field(repr=False)
     unsupported: str = ""
@@ -64,7 +64,7 @@ class ConnectionURL:
 
 
 @dataclass(frozen=True, slots=True)
-class Server:
+class ServerInfo:
     """Properties of a database server."""
 
     takes_verifier: bool = False
@@ -87,7 +87,7 @@ class TLSFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class UserChange:
     """Statements for one user, with their placeholders filled in."""
 
     username: str
@@ -102,68 +102,68 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Removal:
+class UserRemoval:
     """A user to remove, with the operator's revocation statements, if any.
 
     If `mark` is set, the user is removed only if it has that mark, because another user may have the same name.
     """
 
-    change: Change
+    change: UserChange
     mark: str = ""
     reassign_to: str = ""
     """The new owner of the user's objects; if empty, they stay with the locked user."""
     ends_sessions: bool = False
 
 
-class Session(Protocol):
+class DatabaseSession(Protocol):
     """An open session. Each change starts with `begin` and ends with one of the other methods.
 
-    The methods raise StatementRefused if nothing was applied. After any other error the session is dropped: OSError and
+    The methods raise StatementRejected if nothing was applied. Any other error aborts the session: OSError and
     SystemUnreachable mean that the database is unreachable, and Unavailable means a timeout or a lock conflict.
     """
 
     @property
-    def server(self) -> Server:
+    def server(self) -> ServerInfo:
         """Return the server's properties as of the login."""
 
     async def begin(self) -> bool:
-        """Begin a change with an idle timeout of `SILENCE_SECONDS`. Return False if a new session is needed.
+        """Begin a change with an idle timeout of `CHANGE_TIMEOUT_SECONDS`. Return False if a new session is needed.
 
         A new session is needed if the server is read-only or the session has state that cannot be reset.
         """
 
-    async def run(self, change: Change) -> None:
+    async def run(self, change: UserChange) -> None:
         """Run statements."""
 
-    async def draft(self, change: Change, mark: str) -> None:
+    async def prepare_user(self, change: UserChange, mark: str) -> None:
         """Run the part of `make` that the database rolls back automatically if `make` does not follow."""
 
-    async def make(self, change: Change, mark: str) -> None:
+    async def create_user(self, change: UserChange, mark: str) -> None:
         """Run the creation statements, and store `mark` with the user if the database supports that."""
 
     async def has_user(self, username: str) -> bool:
         """Return whether a user is known to exist. The change stays open."""
 
-    async def remove(self, removals: Sequence[Removal]) -> None:
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove the users that exist. A user that cannot be removed is locked out before the error is raised."""
 
-    async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:
+    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:
         """Return the users whose marks start with `begin`, with their marks.
 
         A database without marks returns the users whose names start with `name_begin`.
         """
 
-    async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
+    async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
         """Return (user, role) memberships of these users, or none without permission to read them."""
 
     async def close(self) -> None:
         """Close the session gracefully."""
 
-    def drop(self) -> None:
+    def abort(self) -> None:
         """Close the session immediately."""
 
 
-class Plugin(Protocol):
+class DatabasePlugin(Protocol):
     """A driver for one type of database."""
 
     dialect: Dialect
@@ -178,14 +178,14 @@ class Plugin(Protocol):
     password_statement: str
     """The default password rotation statement."""
 
-    def read_url(self, url: str) -> ConnectionURL:
+    def parse_url(self, url: str) -> ConnectionURL:
         """Parse a connection URL. Raises BadRequest."""
 
-    def can_share_session(self, change: Change) -> bool:
+    def can_share_session(self, change: UserChange) -> bool:
         """Return whether another change can follow this one in a batch without seeing its session state."""
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:
         """Fill in the placeholders, using `verifier` instead of the password where the database accepts one."""
 
-    async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> Session:
+    async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> DatabaseSession:
         """Log in. Raises SystemRejected if the database rejects the login."""

@@ -9,30 +9,30 @@ from typing import Any, Final
 import asyncpg
 from asyncpg.exceptions import CharacterNotInRepertoireError, InterfaceError, InternalClientError, PostgresError
 
-from strongroom_node.engines.database.plugins.connection_url import read_postgresql
+from strongroom_node.engines.database.plugins.connection_url import parse_postgresql_url
 from strongroom_node.engines.database.plugins.port import (
-    SILENCE_SECONDS,
-    Address,
-    Change,
+    CHANGE_TIMEOUT_SECONDS,
     ConnectionLimitReached,
+    DatabaseAddress,
+    DatabasePlugin,
     PartlyApplied,
-    PasswordWrong,
-    Plugin,
-    Removal,
-    Server,
-    StatementRefused,
+    PasswordRejected,
+    ServerInfo,
+    StatementRejected,
     TLSFiles,
+    UserChange,
+    UserRemoval,
 )
-from strongroom_node.engines.database.plugins.postgresql_revocation import Revocation
-from strongroom_node.engines.database.plugins.tls import client_context
-from strongroom_node.engines.database.redaction import cleaned
-from strongroom_node.engines.database.statements import POSTGRESQL, Statement, quoted
+from strongroom_node.engines.database.plugins.postgresql_revocation import UserRevocation
+from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.engines.database.redaction import redact_message
+from strongroom_node.engines.database.statements import POSTGRESQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
-_AWAY: Final = ("08", "53", "57P0", "25P03")
+_UNREACHABLE: Final = ("08", "53", "57P0", "25P03")
 """Connection lost, insufficient resources, shutting down or starting up, or session terminated."""
-_REFUSED: Final = ("28", "3D", "42501")
+_REJECTED: Final = ("28", "3D", "42501")
 """Login errors: wrong password, unknown database, or no CONNECT privilege."""
 _HAS_DETAIL: Final = frozenset({"2BP01", "42501"})
 """Dependent objects and missing privileges. The details of other errors may contain parts of values."""
@@ -42,7 +42,7 @@ _WRONG_PASSWORD: Final = "28P01"
 _PROTOCOL_VIOLATION: Final = "08P01"
 """PgBouncer reports every error with this code, including rejected logins."""
 _POOLER_WRONG_PASSWORD: Final = re.compile(r"auth(?:entication)? failed", re.IGNORECASE)
-_POOLER_REFUSED: Final = re.compile(r"no such (?:user|database)|login rejected|not allowed", re.IGNORECASE)
+_POOLER_REJECTED: Final = re.compile(r"no such (?:user|database)|login rejected|not allowed", re.IGNORECASE)
 _TOO_MANY_CONNECTIONS: Final = "53300"
 _ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
 """Reports a role's own connection limit, after authentication. Unlike the message, it is never translated."""
@@ -56,8 +56,9 @@ _ENDS_TRANSACTION: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT "
 LOCK_TIMEOUT_MILLISECONDS: Final = 250
 """Lock timeout for revocations. A user can hold locks indefinitely, and other requests wait for the session."""
 
-_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{SILENCE_SECONDS}s';
-SET LOCAL idle_in_transaction_session_timeout = '{SILENCE_SECONDS}s'; SET LOCAL standard_conforming_strings = on"""
+_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{CHANGE_TIMEOUT_SECONDS}s';
+SET LOCAL idle_in_transaction_session_timeout = '{CHANGE_TIMEOUT_SECONDS}s'; \
+SET LOCAL standard_conforming_strings = on"""
 """Without standard strings, a name that ends with a backslash would escape its quotes."""
 _BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SETTINGS}"
 _RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
@@ -66,7 +67,7 @@ DISCARD TEMP"""
 _SHORT_LOCKS: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
 _SAFE_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
 """Precedes our own queries. Otherwise a user's function or operator could shadow a built-in and run as us."""
-_TAKES_NO_WRITES: Final = frozenset({"0A000", "25006"})
+_IS_READ_ONLY: Final = frozenset({"0A000", "25006"})
 _SERVER: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
 pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""
 _EXISTING: Final = """SELECT rolname::text, coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles
@@ -80,56 +81,56 @@ EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strong
 
 
 class PostgreSQLSession:
-    """A PostgreSQL session. See `port.Session`."""
+    """A PostgreSQL session. See `port.DatabaseSession`."""
 
     def __init__(self, connection: Any, server: Sequence[Any]) -> None:
         """Wrap a connection. `server` is the row that the `_SERVER` query returned."""
         self._connection = connection
         # A COMMIT that waits for a synchronous standby has no timeout.
-        self.server = Server(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
+        self.server = ServerInfo(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
         self.version: int = connection.get_server_version().major
-        self._drafted: Change | None = None
+        self._drafted: UserChange | None = None
 
     async def begin(self) -> bool:
         """Begin a transaction with server-side timeouts. Return False if the server is read-only."""
         self._drafted = None
-        with _errors():
+        with _translate_errors():
             try:
                 await self._connection.execute(_BEGIN)
             except PostgresError as error:
-                if error.sqlstate in _TAKES_NO_WRITES:
+                if error.sqlstate in _IS_READ_ONLY:
                     return False
                 raise
         return True
 
-    async def run(self, change: Change) -> None:
+    async def run(self, change: UserChange) -> None:
         """Run the statements and commit, in one message."""
         try:
             await self._send(change, *change.statements, _RESET, "COMMIT")
-        except StatementRefused as error:
+        except StatementRejected as error:
             if _ends_transaction(change):
                 raise PartlyApplied(*error.messages) from None
             raise
 
-    async def draft(self, change: Change, mark: str) -> None:
+    async def prepare_user(self, change: UserChange, mark: str) -> None:
         """Run the statements and store the mark as a comment, without committing."""
         if not _ends_transaction(change):
             await self._send(change, *_append_mark(change, mark))
             self._drafted = change
 
-    async def make(self, change: Change, mark: str) -> None:
+    async def create_user(self, change: UserChange, mark: str) -> None:
         """Commit the draft, or run the statements if there is none."""
         if self._drafted is change:
             await self._send(change, "COMMIT")
             return
         try:
             await self._send(change, *_append_mark(change, mark), "COMMIT")
-        except StatementRefused as error:
+        except StatementRejected as error:
             raise PartlyApplied(*error.messages) from None
 
-    async def _send(self, change: Change, *statements: str, recovery: str = "") -> None:
+    async def _send(self, change: UserChange, *statements: str, recovery: str = "") -> None:
         """Run statements in one message. If one fails, roll back, reset the session and run `recovery`."""
-        with _errors(change):
+        with _translate_errors(change):
             try:
                 await self._execute("\n;".join(statements))  # the newline terminates a trailing comment
             except PostgresError as error:
@@ -145,28 +146,28 @@ class PostgreSQLSession:
 
     async def _query_catalog(self, text: str, *arguments: Any) -> list[Any]:
         """Return the rows of a query, and keep the safe search path for the rest of the transaction."""
-        with _errors():
+        with _translate_errors():
             await self._connection.execute(f"{_SAFE_PATH}; {_SHORT_LOCKS}")
         return await self.query(text, *arguments)
 
     async def query(self, text: str, *arguments: Any) -> list[Any]:
         """Return the rows of a query. See `postgresql_revocation.Transactions`."""
-        with _errors():
+        with _translate_errors():
             return list(await self._connection.fetch(text, *arguments))
 
-    async def finish(self, statements: Sequence[str], ending: str = "COMMIT", change: Change | None = None) -> None:
+    async def finish(self, statements: Sequence[str], ending: str = "COMMIT", change: UserChange | None = None) -> None:
         """Run statements, end the transaction and begin the next. See `postgresql_revocation.Transactions`."""
         begin = f"{_BEGIN}; {_SAFE_PATH}; {_SHORT_LOCKS}"
         await self._send(
-            change or Change("", written="\n".join(statements)), *statements, ending, begin, recovery=begin
+            change or UserChange("", written="\n".join(statements)), *statements, ending, begin, recovery=begin
         )
 
     async def has_user(self, username: str) -> bool:
         """Return whether a role exists."""
         return bool(await self._query_catalog(_EXISTING, [username]))
 
-    async def remove(self, removals: Sequence[Removal]) -> None:
-        """Remove the roles that exist, with the operator's statements or else as `Revocation` does."""
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
+        """Remove the roles that exist, with the operator's statements or else as `UserRevocation` does."""
         marks = dict(await self._query_catalog(_EXISTING, [removal.change.username for removal in removals]))
         existing = [
             removal
@@ -177,70 +178,70 @@ class PostgreSQLSession:
             if custom := [removal for removal in existing if removal.change.statements]:
                 await self._run_custom_removals(custom)
             if default := [removal for removal in existing if not removal.change.statements]:
-                await Revocation(self, default).run()
-        except StatementRefused:
-            await self._send(Change(""), "ROLLBACK")  # the session is used again after this error
+                await UserRevocation(self, default).run()
+        except StatementRejected:
+            await self._send(UserChange(""), "ROLLBACK")  # the session is used again after this error
             raise
-        await self._send(Change(""), "COMMIT")
+        await self._send(UserChange(""), "COMMIT")
 
-    async def _run_custom_removals(self, removals: Sequence[Removal]) -> None:
+    async def _run_custom_removals(self, removals: Sequence[UserRemoval]) -> None:
         """Run the operator's revocation statements, and lock out each user for which they fail."""
         if ending := [removal for removal in removals if removal.ends_sessions]:
-            await Revocation(self, ending).lock_out()  # a user that can still log in would just reconnect
+            await UserRevocation(self, ending).lock_out()  # a user that can still log in would just reconnect
         if len(removals) > 1 and await self._try_custom_removals(removals) is None:
             return
         failures = [(each, error) for each in removals if (error := await self._try_custom_removals([each]))]
         if failures:
-            with suppress(StatementRefused):
-                await Revocation(self, [removal for removal, _ in failures]).lock_out()
+            with suppress(StatementRejected):
+                await UserRevocation(self, [removal for removal, _ in failures]).lock_out()
             raise failures[0][1]
 
-    async def _try_custom_removals(self, removals: Sequence[Removal]) -> Exception | None:
+    async def _try_custom_removals(self, removals: Sequence[UserRemoval]) -> Exception | None:
         restore = f"{_RESET}; {_SETTINGS}; {_SHORT_LOCKS}"  # also restores the operator's search path
         statements = [text for removal in removals for text in (restore, *removal.change.statements)]
         try:
             await self.finish([*statements, _RESET], change=_combine_removals(removals))
         except SystemUnreachable:
             raise
-        except (StatementRefused, Unavailable) as error:
+        except (StatementRejected, Unavailable) as error:
             return error
         return None
 
-    async def marked(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
         """Return the roles whose marks have a prefix, with their marks."""
         rows = await self._query_catalog(_MARKED, begin, limit)
-        await self._send(Change(""), "COMMIT")
+        await self._send(UserChange(""), "COMMIT")
         return dict(rows)
 
-    async def memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
+    async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
         """Return pairs of these users and the roles that they are members of."""
         rows = await self._query_catalog(_MEMBERSHIPS, list(usernames))
-        await self._send(Change(""), "COMMIT")
+        await self._send(UserChange(""), "COMMIT")
         return {(user, role) for user, role in rows}
 
     async def close(self) -> None:
         """Close the session gracefully."""
         await self._connection.close(timeout=1.0)
 
-    def drop(self) -> None:
+    def abort(self) -> None:
         """Close the session immediately."""
         self._connection.terminate()
 
 
 class PostgreSQL:
-    """The PostgreSQL plugin. See `port.Plugin`."""
+    """The PostgreSQL plugin. See `port.DatabasePlugin`."""
 
     dialect = POSTGRESQL
     username_max = 63
-    statement_seconds = SILENCE_SECONDS
+    statement_seconds = CHANGE_TIMEOUT_SECONDS
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) }}'
     )
     renew_statement = "ALTER ROLE \"{{name}}\" VALID UNTIL '{{expiration}}'"
     password_statement = "ALTER ROLE \"{{name}}\" WITH PASSWORD '{{password}}'"
-    read_url = staticmethod(read_postgresql)
+    parse_url = staticmethod(parse_postgresql_url)
 
-    def can_share_session(self, change: Change) -> bool:  # noqa: ARG002
+    def can_share_session(self, change: UserChange) -> bool:  # noqa: ARG002
         """Return True, since the session is reset after each change."""
         return True
 
@@ -248,11 +249,11 @@ class PostgreSQL:
         """Fill in the values; statements that set a role's password get the verifier."""
         return tuple(statement.fill(values, verifier) for statement in statements)
 
-    async def connect(self, address: Address, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
+    async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
         """Log in. With several hosts, use the first writable one."""
         login = address.format_username(username)
         written = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
-        with _errors(Change(login, written=written), login):
+        with _translate_errors(UserChange(login, written=written), login):
             connection = await asyncpg.connect(
                 host=[host for host, _ in address.hosts],
                 port=[port for _, port in address.hosts],
@@ -271,34 +272,36 @@ class PostgreSQL:
                 raise
 
 
-PLUGIN: Final[Plugin] = PostgreSQL()
+PLUGIN: Final[DatabasePlugin] = PostgreSQL()
 
 
-def _append_mark(change: Change, mark: str) -> tuple[str, ...]:
+def _append_mark(change: UserChange, mark: str) -> tuple[str, ...]:
     """Return the creation statements, followed by one that stores the mark as the role's comment."""
-    comment = _MARK.format(name=quoted(change.username, '"'), mark=quoted(mark, "'"))
+    comment = _MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
     return *change.statements, _RESET, _SETTINGS, comment
 
 
-def _ends_transaction(change: Change) -> bool:
+def _ends_transaction(change: UserChange) -> bool:
     return any(command.startswith(_ENDS_TRANSACTION) for command in change.commands)
 
 
-def _combine_removals(removals: Sequence[Removal]) -> Change:
+def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
     """Combine the text of several removals that error messages may quote."""
     changes = [removal.change for removal in removals]
-    return Change("", written="\n".join((*(each.username for each in changes), *(each.written for each in changes))))
+    return UserChange(
+        "", written="\n".join((*(each.username for each in changes), *(each.written for each in changes)))
+    )
 
 
 def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
     """Return asyncpg's `ssl` argument for an `sslmode`."""
     if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
         return mode
-    return client_context(mode, files) or False
+    return build_client_context(mode, files) or False
 
 
 @contextmanager
-def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
+def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
     """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
     raised: Exception | None = None
     try:
@@ -312,10 +315,10 @@ def _errors(change: Change | None = None, username: str = "") -> Iterator[None]:
 
 
 def _is_unreachable(error: PostgresError) -> bool:
-    return str(error.sqlstate).startswith(_AWAY)
+    return str(error.sqlstate).startswith(_UNREACHABLE)
 
 
-def _convert_error(error: PostgresError, change: Change | None, username: str) -> Exception:
+def _convert_error(error: PostgresError, change: UserChange | None, username: str) -> Exception:
     code = str(error.sqlstate)
     written, known, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
@@ -326,24 +329,24 @@ def _convert_error(error: PostgresError, change: Change | None, username: str) -
         said += f": {error.detail}"
     elif code == _TOO_LARGE:
         said += "; grant rights to a group role once, and that role to the users"
-    text = f"{error.severity or 'ERROR'}: {cleaned(said, written, known, secrets)} (SQLSTATE {code})"
+    text = f"{error.severity or 'ERROR'}: {redact_message(said, written, known, secrets)} (SQLSTATE {code})"
     if wants_plaintext:
-        return StatementRefused(f"{text}; set password_authentication=password on the connection")
+        return StatementRejected(f"{text}; set password_authentication=password on the connection")
     if username and (refusal := _classify_login_error(error, said)):
         return refusal(text)
     if _is_unreachable(error):
         return SystemUnreachable(text)
     if code in _BUSY:
         return Unavailable(text)
-    return StatementRefused(text)
+    return StatementRejected(text)
 
 
 def _classify_login_error(error: PostgresError, message: str) -> type[Exception] | None:
     code = str(error.sqlstate)
     is_pooler = code == _PROTOCOL_VIOLATION
     if code == _WRONG_PASSWORD or (is_pooler and _POOLER_WRONG_PASSWORD.search(message)):
-        return PasswordWrong
-    if code.startswith(_REFUSED) or (is_pooler and _POOLER_REFUSED.search(message)):
+        return PasswordRejected
+    if code.startswith(_REJECTED) or (is_pooler and _POOLER_REJECTED.search(message)):
         return SystemRejected
     if code == _TOO_MANY_CONNECTIONS and error.server_source_function == _ROLE_LIMIT_FUNCTION:
         return ConnectionLimitReached

@@ -7,7 +7,7 @@ _PARAMETER_PRIVILEGES_VERSION: Final = 15
 
 
 @dataclass(frozen=True, slots=True)
-class User:
+class CatalogUser:
     """A row of `USERS`."""
 
     oid: int
@@ -28,7 +28,7 @@ class User:
     is_connection_user: bool
 
     @property
-    def is_powerless(self) -> bool:
+    def is_unprivileged(self) -> bool:
         """Return whether the user has no login, attributes, memberships or privileges beyond owning objects."""
         return not (self.can_log_in or self.attribute_resets or self.has_memberships or self.may_have_privileges)
 

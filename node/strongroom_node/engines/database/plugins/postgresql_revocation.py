@@ -17,9 +17,9 @@ from typing import Any, Final, Protocol
 import structlog
 
 from strongroom_node.engines.database.plugins import postgresql_catalog as catalog
-from strongroom_node.engines.database.plugins.port import Removal, StatementRefused
-from strongroom_node.engines.database.plugins.postgresql_catalog import User
-from strongroom_node.engines.database.statements import quoted
+from strongroom_node.engines.database.plugins.port import StatementRejected, UserRemoval
+from strongroom_node.engines.database.plugins.postgresql_catalog import CatalogUser
+from strongroom_node.engines.database.statements import quote_sql
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, Unavailable
 
 SESSION_EXIT_SECONDS: Final = 2.0
@@ -47,16 +47,16 @@ class Transactions(Protocol):
         """Run statements, end the transaction and begin the next. An error rolls the transaction back."""
 
 
-class Revocation:
+class UserRevocation:
     """Revokes a batch of users. A failure for one user does not spare the others."""
 
-    def __init__(self, session: Transactions, removals: Sequence[Removal]) -> None:
+    def __init__(self, session: Transactions, removals: Sequence[UserRemoval]) -> None:
         """Prepare to revoke the users of `removals`, ignoring the operator's statements."""
         self._session = session
         self._removals = {removal.change.username: removal for removal in removals}
 
     async def run(self) -> None:
-        """Lock the users out, then drop them. Raises StatementRefused or Unavailable if one is left to retry."""
+        """Lock the users out, then drop them. Raises StatementRejected or Unavailable if one is left to retry."""
         error = await self._revoke(ends_all_sessions=False)
         if error is not None and await self._end_sessions(await self._load_users()):
             error = await self._revoke(ends_all_sessions=True)  # an open transaction may have blocked the drop
@@ -71,14 +71,14 @@ class Revocation:
             return error
         return type(error)("; ".join(dict.fromkeys([*error.messages, *lockout_error.messages])))
 
-    async def lock_out(self, *, ends_all_sessions: bool = True) -> tuple[list[User], RequestError | None]:
+    async def lock_out(self, *, ends_all_sessions: bool = True) -> tuple[list[CatalogUser], RequestError | None]:
         """Run steps 1 and 2 as far as possible. Return the users' state afterwards, and the first error."""
         before = await self._load_users()
         if any(user.is_connection_user for user in before):
-            raise StatementRefused("the connection's own user cannot be revoked through that connection")
+            raise StatementRejected("the connection's own user cannot be revoked through that connection")
         error = await self._revoke_access(before, as_grantor=False)
         users = await self._load_users()
-        if not all(user.is_powerless for user in users):
+        if not all(user.is_unprivileged for user in users):
             if error is not None:
                 await self._signal_sessions(users)  # their open transactions may hold the locks
             error = await self._revoke_access(users, as_grantor=True)
@@ -86,7 +86,7 @@ class Revocation:
         # A session keeps the role that it chose with SET ROLE, even after its user is dropped. A user that cannot log
         # in may have lost its memberships in an earlier attempt.
         unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
-        unsafe |= {user.oid for user in users if user.has_dependents or not user.is_powerless}
+        unsafe |= {user.oid for user in users if user.has_dependents or not user.is_unprivileged}
         unsafe |= {user.oid for user in users if ends_all_sessions or self._removals[user.name].ends_sessions}
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
         if others := [user.oid for user in users if user.oid not in unsafe]:
@@ -96,10 +96,10 @@ class Revocation:
             users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
         return users, error
 
-    async def _load_users(self) -> list[User]:
-        return [User(*row) for row in await self._session.query(catalog.USERS, list(self._removals))]
+    async def _load_users(self) -> list[CatalogUser]:
+        return [CatalogUser(*row) for row in await self._session.query(catalog.USERS, list(self._removals))]
 
-    async def _revoke_access(self, users: Sequence[User], *, as_grantor: bool) -> RequestError | None:
+    async def _revoke_access(self, users: Sequence[CatalogUser], *, as_grantor: bool) -> RequestError | None:
         """Run step 1. REVOKE removes only the grants of the role that runs it, or of the owner for a superuser."""
         session, oids = self._session, [user.oid for user in users]
         statements = [f"ALTER ROLE {_quote_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
@@ -134,13 +134,13 @@ class Revocation:
             await self._session.finish(statements, ending)
         except SystemUnreachable:
             raise
-        except (StatementRefused, Unavailable) as error:
+        except (StatementRejected, Unavailable) as error:
             return error
         return None
 
     # --- sessions
 
-    async def _end_sessions(self, users: Sequence[User]) -> bool:
+    async def _end_sessions(self, users: Sequence[CatalogUser]) -> bool:
         """Terminate the users' sessions and wait until they are gone. Return whether there were any."""
         loop = asyncio.get_running_loop()
         deadline, had_sessions = loop.time() + SESSION_EXIT_SECONDS, False
@@ -156,12 +156,12 @@ class Revocation:
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         return had_sessions
 
-    async def _find_connected(self, users: Sequence[User]) -> list[User]:
+    async def _find_connected(self, users: Sequence[CatalogUser]) -> list[CatalogUser]:
         rows = await self._session.query(catalog.CONNECTED_USERS, [user.oid for user in users]) if users else []
         connected = {oid for (oid,) in rows}
         return [user for user in users if user.oid in connected]
 
-    async def _signal_sessions(self, users: Sequence[User]) -> RequestError | None:
+    async def _signal_sessions(self, users: Sequence[CatalogUser]) -> RequestError | None:
         first_error = None
         for user in users:
             terminate = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = {user.oid}"  # noqa: S608
@@ -174,29 +174,29 @@ class Revocation:
 
     # --- step 3
 
-    def _plan_drop(self, user: User) -> str:
+    def _plan_drop(self, user: CatalogUser) -> str:
         """Return the script that drops a user without objects. DROP OWNED removes default privileges and the like."""
         drop_role, drop_owned = f"DROP ROLE {_quote_name(user)}", f"DROP OWNED BY {_quote_name(user)}"
         if not user.has_dependents:
             return drop_role
         return f"{drop_owned if user.is_inherited else _run_as(user, drop_owned)}; {drop_role}"
 
-    async def _plan_for_owner(self, user: User) -> str:
+    async def _plan_for_owner(self, user: CatalogUser) -> str:
         """Return the script that reassigns a user's objects, or else renames the user."""
         if new_owner := self._removals[user.name].reassign_to:
             rows = await self._session.query(catalog.NEW_OWNER, new_owner)
             is_administrator, is_inherited = rows[0] if rows else (False, True)  # the server reports a missing role
             if not is_administrator:
-                return self._plan_reassignment(user, quoted(new_owner, '"'), is_inherited=is_inherited)
+                return self._plan_reassignment(user, quote_sql(new_owner, '"'), is_inherited=is_inherited)
             _log.warning("objects not reassigned to an administrator", user=user.name, reassign_to=new_owner)
         prefix = f"revoked-{user.oid}-"
-        if user.name.startswith(prefix) or not user.is_powerless:
+        if user.name.startswith(prefix) or not user.is_unprivileged:
             return f"DROP ROLE {_quote_name(user)}"  # fails, with the server's list of what is left
         new_name = (prefix + user.name).encode()[:NAME_BYTES_MAX].decode(errors="ignore")
         _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
-        return f"ALTER ROLE {_quote_name(user)} RENAME TO " + quoted(new_name, '"')
+        return f"ALTER ROLE {_quote_name(user)} RENAME TO " + quote_sql(new_name, '"')
 
-    def _plan_reassignment(self, user: User, new_owner: str, *, is_inherited: bool) -> str:
+    def _plan_reassignment(self, user: CatalogUser, new_owner: str, *, is_inherited: bool) -> str:
         """Return the script that reassigns a user's objects and drops the user.
 
         REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner.
@@ -211,10 +211,10 @@ class Revocation:
         return f"{preparation}{reassignment}; RESET ROLE; DROP ROLE {name}"
 
 
-def _quote_name(user: User) -> str:
-    return quoted(user.name, '"')
+def _quote_name(user: CatalogUser) -> str:
+    return quote_sql(user.name, '"')
 
 
-def _run_as(user: User, statement: str) -> str:
+def _run_as(user: CatalogUser, statement: str) -> str:
     """Wrap a statement so that it runs as a user. Unlike inheritance, this works for a NOINHERIT administrator."""
     return f"GRANT {_quote_name(user)} TO CURRENT_USER; SET LOCAL ROLE {_quote_name(user)}; {statement}; RESET ROLE"

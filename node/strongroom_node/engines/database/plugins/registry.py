@@ -3,7 +3,7 @@
 from importlib import import_module
 from typing import Final
 
-from strongroom_node.engines.database.plugins.port import Plugin
+from strongroom_node.engines.database.plugins.port import DatabasePlugin
 from strongroom_node.sdk.errors import BadRequest
 
 _PLUGINS: Final = {
@@ -16,7 +16,7 @@ _PLUGINS: Final = {
 """The module and the attribute of each plugin."""
 
 
-def load(name: str) -> Plugin:
+def load_plugin(name: str) -> DatabasePlugin:
     """Import and return a plugin by name. Raises BadRequest."""
     if not name:
         raise BadRequest("empty plugin name")
@@ -24,7 +24,7 @@ def load(name: str) -> Plugin:
         known = ", ".join(_PLUGINS)
         raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {known})")
     module, attribute = _PLUGINS[name]
-    plugin: Plugin = getattr(import_module(f"strongroom_node.engines.database.plugins.{module}"), attribute)
+    plugin: DatabasePlugin = getattr(import_module(f"strongroom_node.engines.database.plugins.{module}"), attribute)
     return plugin
 
 

@@ -15,7 +15,7 @@ ITERATIONS: Final = 4096
 SALT_BYTES: Final = 16
 
 
-def scram_verifier(password: str) -> str:
+def compute_scram_verifier(password: str) -> str:
     """Compute the SCRAM verifier that PostgreSQL stores, and accepts in place of the password.
 
     A non-ASCII password is returned unchanged, because only the server knows how it normalizes one.

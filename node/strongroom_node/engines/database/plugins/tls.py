@@ -7,7 +7,7 @@ from strongroom_node.sdk.certificates import load_certificate, trust
 from strongroom_node.sdk.errors import BadRequest
 
 
-def client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
+def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     """Build a TLS context, or return None for `disable`. Raises BadRequest for an invalid certificate or key.
 
     As in libpq, a configured CA is verified in every other mode, and the hostname only in `verify-full`.

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from strongroom_node.engines.identity import responses
-from strongroom_node.engines.identity.engine import IdentityEngine, checked_name
+from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList, Text
@@ -12,7 +12,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
-_WHOM: Final = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
+_TARGET_FIELDS: Final = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
@@ -23,13 +23,13 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create or replace an enforcement. Raise BadRequest if it refers to anything that does not exist."""
-    given = {name: tuple(dict.fromkeys(request.get(name, []))) for name in ("mfa_method_ids", *_WHOM)}
+    given = {name: tuple(dict.fromkeys(request.get(name, []))) for name in ("mfa_method_ids", *_TARGET_FIELDS)}
     if not given["mfa_method_ids"]:
         raise BadRequest("missing method ids")
-    if not any(given[name] for name in _WHOM):
-        raise BadRequest(f"One of {', '.join(_WHOM)} must be specified")
+    if not any(given[name] for name in _TARGET_FIELDS):
+        raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
     _validate_targets(engine, given)
-    await engine.store.mfa.put_enforcement(Enforcement(id="", name=checked_name(request.fields["name"]), **given))
+    await engine.store.mfa.put_enforcement(Enforcement(id="", name=validate_name(request.fields["name"]), **given))
     return None
 
 

@@ -5,8 +5,8 @@ from functools import partial
 from typing import Any, Final
 
 from strongroom_node.engines.identity import responses
-from strongroom_node.engines.identity.engine import IdentityEngine, checked_name
-from strongroom_node.engines.identity.mfa.settings import FIELDS, READERS
+from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
+from strongroom_node.engines.identity.mfa.settings import FIELDS, PARSERS
 from strongroom_node.identity.mfa.records import MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
@@ -44,8 +44,8 @@ async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> 
 
 async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Create a method or replace its settings. Omitted fields get their defaults."""
-    name, method_id = checked_name(request.get("method_name", "")), request.get("method_id", "")
-    made = await engine.store.mfa.put_method(method_id, name, READERS[kind](request))
+    name, method_id = validate_name(request.get("method_name", "")), request.get("method_id", "")
+    made = await engine.store.mfa.put_method(method_id, name, PARSERS[kind](request))
     return None if method_id else Response(data={"method_id": made})
 
 
@@ -83,7 +83,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
 
 
 PATHS = (
-    *(path for kind in READERS for path in _declare_method_paths(kind)),
+    *(path for kind in PARSERS for path in _declare_method_paths(kind)),
     Path("mfa/method", list=list_all, help="List all MFA methods."),
     Path("mfa/method/{method_id}", fields=_ID, read=read, answer=responses.MFA_METHOD, help="Read an MFA method."),
 )

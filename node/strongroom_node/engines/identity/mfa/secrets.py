@@ -16,7 +16,7 @@ from strongroom_node.sdk.totp import TOTP
 from strongroom_storage.crypto.entropy import random_bytes
 
 
-async def generate(engine: IdentityEngine, request: Request) -> Response:
+async def generate_for_caller(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for the caller's own entity."""
     method = _require_totp_method(engine, request)
     entity_id = "" if request.auth is None else request.auth.entity_id
@@ -25,7 +25,7 @@ async def generate(engine: IdentityEngine, request: Request) -> Response:
     return await _generate_secret(engine, method, _require_entity(engine, entity_id))
 
 
-async def generate_for(engine: IdentityEngine, request: Request) -> Response:
+async def generate_for_entity(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for any entity."""
     method = _require_totp_method(engine, request)
     return await _generate_secret(engine, method, _require_entity(engine, request.get("entity_id", "")))
@@ -88,7 +88,14 @@ _METHOD: Final[dict[str, Field]] = {"method_id": Text("Id of the TOTP method.", 
 _BOTH: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("Id of the entity.", required=True)}
 
 PATHS = (
-    Path("mfa/method/totp/generate", fields=_METHOD, update=generate, help="Make the caller's own TOTP secret."),
-    Path("mfa/method/totp/admin-generate", fields=_BOTH, update=generate_for, help="Make an entity's TOTP secret."),
+    Path(
+        "mfa/method/totp/generate",
+        fields=_METHOD,
+        update=generate_for_caller,
+        help="Make the caller's own TOTP secret.",
+    ),
+    Path(
+        "mfa/method/totp/admin-generate", fields=_BOTH, update=generate_for_entity, help="Make an entity's TOTP secret."
+    ),
     Path("mfa/method/totp/admin-destroy", fields=_BOTH, update=destroy, help="Remove an entity's TOTP secret."),
 )

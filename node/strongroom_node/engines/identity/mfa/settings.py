@@ -14,8 +14,8 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.totp import ALGORITHMS, SECRET_BYTES_MAX
 
 PERIOD_SECONDS_MAX: Final = 3600
-TRIES_MAX: Final = 100
-_TRIES: Final = 5
+ATTEMPTS_MAX: Final = 100
+_ATTEMPTS_DEFAULT: Final = 5
 """Vault's default, which also applies if the request sets 0."""
 
 _HOST_CHARACTERS_MAX: Final = 260
@@ -23,7 +23,7 @@ _HOST_CHARACTERS_MAX: Final = 260
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::\d{1,5})?")
 
 
-def read_totp(request: Request) -> MethodSettings:
+def parse_totp_settings(request: Request) -> MethodSettings:
     """Parse TOTP settings. Raise BadRequest for values that authenticator apps cannot use."""
     issuer = _require_field(request, "issuer", "issuer must be set")
     period, key_size = int(request.get("period")), request.get("key_size")
@@ -39,8 +39,8 @@ def read_totp(request: Request) -> MethodSettings:
         raise BadRequest("skew must be 0 or 1")
     if not 0 <= request.get("qr_size") <= PIXELS_MAX:
         raise BadRequest(f"qr_size must be between 0 and {PIXELS_MAX}")
-    tries = request.get("max_validation_attempts") or _TRIES
-    if not 0 < tries <= TRIES_MAX:
+    tries = request.get("max_validation_attempts") or _ATTEMPTS_DEFAULT
+    if not 0 < tries <= ATTEMPTS_MAX:
         raise BadRequest("max_validation_attempts must be greater than zero" if tries < 0 else "too many attempts")
     return TOTPSettings(
         issuer=issuer,
@@ -54,7 +54,7 @@ def read_totp(request: Request) -> MethodSettings:
     )
 
 
-def read_duo(request: Request) -> MethodSettings:
+def parse_duo_settings(request: Request) -> MethodSettings:
     """Parse Duo settings. Raise BadRequest if they are incomplete or invalid."""
     return DuoSettings(
         secret_key=_require_field(request, "secret_key", "secret_key is empty"),
@@ -66,7 +66,7 @@ def read_duo(request: Request) -> MethodSettings:
     )
 
 
-def read_okta(request: Request) -> MethodSettings:
+def parse_okta_settings(request: Request) -> MethodSettings:
     """Parse Okta settings. Raise BadRequest if they are incomplete or invalid."""
     is_production = request.get("production", True)
     return OktaSettings(
@@ -78,7 +78,7 @@ def read_okta(request: Request) -> MethodSettings:
     )
 
 
-def read_pingid(request: Request) -> MethodSettings:
+def parse_pingid_settings(request: Request) -> MethodSettings:
     """Parse the settings file that PingID administrators download. Raise BadRequest if it is invalid."""
     encoded = _require_field(request, "settings_file_base64", "settings_file_base64 is empty")
     try:
@@ -157,7 +157,7 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "algorithm": Text("SHA1, SHA256 or SHA512.", default="SHA1"),
         "digits": Int("Digits of a passcode: 6 or 8.", default=6),
         "skew": Int("Passcodes before and after the present one that count: 0 or 1.", default=1),
-        "max_validation_attempts": Int("Wrong passcodes before the caller has to wait.", default=_TRIES),
+        "max_validation_attempts": Int("Wrong passcodes before the caller has to wait.", default=_ATTEMPTS_DEFAULT),
         "enable_self_enrollment": Ignored("self-enrollment is a feature of Vault Enterprise; use admin-generate."),
     },
     "duo": {
@@ -181,9 +181,9 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
     "pingid": {**_NAME, **_USERNAME, "settings_file_base64": Text("PingID's settings file, in base64.", secret=True)},
 }
 
-READERS: Final[dict[str, Callable[[Request], Any]]] = {
-    "totp": read_totp,
-    "duo": read_duo,
-    "okta": read_okta,
-    "pingid": read_pingid,
+PARSERS: Final[dict[str, Callable[[Request], Any]]] = {
+    "totp": parse_totp_settings,
+    "duo": parse_duo_settings,
+    "okta": parse_okta_settings,
+    "pingid": parse_pingid_settings,
 }

@@ -26,7 +26,7 @@ PATHS = (
 )
 
 
-async def keep(engine: IdentityEngine) -> None:
+async def run_periodic_work(engine: IdentityEngine) -> None:
     """Run the periodic work: rotate keys that are due and delete expired grants."""
-    await keyring.rotate_due(engine)
-    await grants.sweep(engine)
+    await keyring.rotate_due_keys(engine)
+    await grants.delete_expired_grants(engine)

@@ -3,13 +3,13 @@
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.oidc.records import ANY, Assignment, Client
+from strongroom_node.engines.identity.oidc.records import ANY, Assignment, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ASSIGNMENTS
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 
 
-def may_log_in(engine: IdentityEngine, entity_id: str, client: Client) -> bool:
+def may_log_in(engine: IdentityEngine, entity_id: str, client: OIDCClient) -> bool:
     """Return whether the entity is active and one of the client's assignments includes it or one of its groups."""
     if not engine.store.is_active(entity_id):
         return False

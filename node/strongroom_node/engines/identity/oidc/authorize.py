@@ -9,11 +9,11 @@ from typing import Final
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import grants
 from strongroom_node.engines.identity.oidc.assignments import may_log_in
-from strongroom_node.engines.identity.oidc.clients import client_of
-from strongroom_node.engines.identity.oidc.errors import Refusal, invalid
-from strongroom_node.engines.identity.oidc.keyring import now_of
-from strongroom_node.engines.identity.oidc.providers import provider_of
-from strongroom_node.engines.identity.oidc.records import Client, Grant, Provider
+from strongroom_node.engines.identity.oidc.clients import find_client_by_id
+from strongroom_node.engines.identity.oidc.errors import OAuthError, build_invalid_request_error
+from strongroom_node.engines.identity.oidc.keyring import get_unix_time
+from strongroom_node.engines.identity.oidc.providers import find_provider
+from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path, Where
@@ -35,36 +35,36 @@ async def authorize(engine: IdentityEngine, request: Request) -> Response | None
     state = str(request.get("state", ""))
     try:
         grant = _build_grant(engine, request)
-    except Refusal as refusal:
-        return refusal.answer(state)
+    except OAuthError as refusal:
+        return refusal.to_response(state)
     with engine.store.oidc.transaction() as tx:
-        code = grants.give(tx, CODE, grant, now_of(engine) + grants.CODE_SECONDS)
+        code = grants.issue_grant(tx, CODE, grant, get_unix_time(engine) + grants.CODE_TTL_SECONDS)
     await tx.commit()
     return plain({"code": code, "state": state})
 
 
 def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
-    """Validate the authorization request and build its grant. Raise Refusal if it is invalid."""
+    """Validate the authorization request and build its grant. Raise OAuthError if it is invalid."""
     name = request.fields["name"]
-    provider = provider_of(engine, name)
+    provider = find_provider(engine, name)
     if provider is None:
-        raise invalid("provider not found")
+        raise build_invalid_request_error("provider not found")
     client_name, client = _require_client(engine, request, provider)
     redirect_uri = request.get("redirect_uri", "")
     if not redirect_uri:
-        raise invalid("redirect_uri parameter is required")
+        raise build_invalid_request_error("redirect_uri parameter is required")
     if not any(is_redirect(registered, redirect_uri) for registered in client.redirect_uris):
-        raise Refusal("invalid_redirect_uri", "redirect_uri is not allowed for the client")
+        raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
     for absent in ("request", "request_uri"):
         if absent in request.data:
-            raise Refusal(f"{absent}_not_supported", f"{absent} parameter is not supported")
+            raise OAuthError(f"{absent}_not_supported", f"{absent} parameter is not supported")
     scopes = request.get("scope", "").split()
     if OPENID not in scopes:
-        raise invalid('scope parameter must contain the "openid" value')
+        raise build_invalid_request_error('scope parameter must contain the "openid" value')
     if request.get("response_type", "") != CODE:
-        raise Refusal("unsupported_response_type", "unsupported response_type value")
+        raise OAuthError("unsupported_response_type", "unsupported response_type value")
     if max(len(request.get(text, "")) for text in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
-        raise invalid(f"nonce and scope have at most {TEXT_CHARACTERS_MAX} characters")
+        raise build_invalid_request_error(f"nonce and scope have at most {TEXT_CHARACTERS_MAX} characters")
     challenge, method = _parse_pkce_challenge(request, client)
     return Grant(
         provider=name,
@@ -80,39 +80,39 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
     )
 
 
-def _require_client(engine: IdentityEngine, request: Request, provider: Provider) -> tuple[str, Client]:
+def _require_client(engine: IdentityEngine, request: Request, provider: OIDCProvider) -> tuple[str, OIDCClient]:
     client_id = request.get("client_id", "")
     if not client_id:
-        raise Refusal("invalid_client_id", "client_id parameter is required")
-    found = client_of(engine, client_id)
+        raise OAuthError("invalid_client_id", "client_id parameter is required")
+    found = find_client_by_id(engine, client_id)
     if found is None:
-        raise Refusal("invalid_client_id", "client with client_id not found")
-    if not provider.allows(client_id):
-        raise Refusal("unauthorized_client", "client is not authorized to use the provider")
+        raise OAuthError("invalid_client_id", "client with client_id not found")
+    if not provider.allows_client(client_id):
+        raise OAuthError("unauthorized_client", "client is not authorized to use the provider")
     return found
 
 
-def _parse_pkce_challenge(request: Request, client: Client) -> tuple[str, str]:
+def _parse_pkce_challenge(request: Request, client: OIDCClient) -> tuple[str, str]:
     """Return the PKCE challenge and method (RFC 7636). A public client must provide a challenge."""
     challenge, method = request.get("code_challenge", ""), request.get("code_challenge_method", METHODS[0])
     if not challenge:
         if client.client_type == "public":
-            raise invalid("PKCE is required for public clients")
+            raise build_invalid_request_error("PKCE is required for public clients")
         return "", ""
     if method not in METHODS:
-        raise invalid("invalid code_challenge_method")
+        raise build_invalid_request_error("invalid code_challenge_method")
     if _CHALLENGE.fullmatch(challenge) is None:
-        raise invalid("invalid code_challenge")
+        raise build_invalid_request_error("invalid code_challenge")
     return challenge, method
 
 
-def _authorize_entity(engine: IdentityEngine, request: Request, client: Client) -> str:
+def _authorize_entity(engine: IdentityEngine, request: Request, client: OIDCClient) -> str:
     entity_id = "" if request.auth is None else request.auth.entity_id
     identity = engine.store.get_template_context(entity_id) if entity_id else None
     if identity is None:
-        raise Refusal("access_denied", "identity entity must be associated with the request")
+        raise OAuthError("access_denied", "identity entity must be associated with the request")
     if not may_log_in(engine, identity.id, client):
-        raise Refusal("access_denied", "identity entity not authorized by client assignment")
+        raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     return identity.id
 
 
@@ -122,10 +122,10 @@ def _check_auth_time(engine: IdentityEngine, request: Request) -> int:
     if max_age is None or request.auth is None:
         return 0
     if max_age < 1:
-        raise invalid("max_age must be greater than zero")
+        raise build_invalid_request_error("max_age must be greater than zero")
     logged_in = int(request.auth.creation_time)
-    if now_of(engine) - logged_in > max_age:
-        raise Refusal("max_age_violation", "active re-authentication is required by max_age")
+    if get_unix_time(engine) - logged_in > max_age:
+        raise OAuthError("max_age_violation", "active re-authentication is required by max_age")
     return logged_in
 
 

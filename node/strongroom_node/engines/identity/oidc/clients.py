@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
-from strongroom_node.engines.identity.oidc.records import DAY, Client
+from strongroom_node.engines.identity.oidc.records import DAY, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
@@ -20,7 +20,7 @@ _ID_CHARACTERS: Final = 32
 _SECRET_CHARACTERS: Final = 64
 
 
-def client_of(engine: IdentityEngine, client_id: str) -> tuple[str, Client] | None:
+def find_client_by_id(engine: IdentityEngine, client_id: str) -> tuple[str, OIDCClient] | None:
     """Return the name and settings of the client with this ID, or None."""
     is_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
     name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_id else None
@@ -30,12 +30,12 @@ def client_of(engine: IdentityEngine, client_id: str) -> tuple[str, Client] | No
 
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a client, or update the provided fields."""
-    await keyring.ensure_default(engine, request.get("key"))
+    await keyring.ensure_default_key(engine, request.get("key"))
     await CLIENTS.change(engine, request, _update_client)
     return None
 
 
-def _update_client(before: Client | None, request: Request) -> Client:
+def _update_client(before: OIDCClient | None, request: Request) -> OIDCClient:
     """Return the client updated with the request's fields. Raise BadRequest for an invalid or immutable value."""
     client = before or _create_client(request.get("client_type"), request.get("key"))
     for fixed in ("client_type", "key"):
@@ -45,19 +45,19 @@ def _update_client(before: Client | None, request: Request) -> Client:
     return apply_request_fields(client, request, **ttls)
 
 
-def _create_client(kind: str, key: str) -> Client:
+def _create_client(kind: str, key: str) -> OIDCClient:
     if kind not in CLIENT_TYPES:
         raise BadRequest(f'invalid client_type "{kind[:32]}"')
     secret = f"hvo_secret_{random_base62(_SECRET_CHARACTERS)}" if kind == "confidential" else ""
-    return Client(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=kind, key=key)
+    return OIDCClient(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=kind, key=key)
 
 
-def _describe_client(client: Client) -> dict[str, Any]:
+def _describe_client(client: OIDCClient) -> dict[str, Any]:
     """Return a client's settings without its secret."""
     return {label: value for label, value in msgspec.structs.asdict(client).items() if label != "client_secret"}
 
 
-def _describe_with_secret(client: Client) -> dict[str, Any]:
+def _describe_with_secret(client: OIDCClient) -> dict[str, Any]:
     """Return a client's settings, including its secret if it has one."""
     secret = {"client_secret": client.client_secret} if client.client_secret else {}
     return {**_describe_client(client), **secret}

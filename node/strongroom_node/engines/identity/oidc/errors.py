@@ -3,14 +3,14 @@
 from strongroom_node.sdk.response import Response, plain
 
 
-class Refusal(Exception):
+class OAuthError(Exception):
     """A rejected request, with an OAuth error code for clients and a human-readable description."""
 
     def __init__(self, error: str, description: str, status: int = 400) -> None:
         super().__init__(error, description)
         self.error, self.description, self.status = error, description, status
 
-    def answer(self, state: str | None = None, authenticate: str = "") -> Response:
+    def to_response(self, state: str | None = None, authenticate: str = "") -> Response:
         """Build the error response. For a 401, `authenticate` is the value of the WWW-Authenticate header."""
         body = {"error": self.error, "error_description": self.description}
         if state is not None:
@@ -18,6 +18,6 @@ class Refusal(Exception):
         return plain(body, self.status, {"WWW-Authenticate": authenticate} if self.status == 401 else None)
 
 
-def invalid(description: str) -> Refusal:
+def build_invalid_request_error(description: str) -> OAuthError:
     """Return an `invalid_request` error."""
-    return Refusal("invalid_request", description)
+    return OAuthError("invalid_request", description)

@@ -9,12 +9,12 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import grants, keyring, template
 from strongroom_node.engines.identity.oidc.assignments import may_log_in
 from strongroom_node.engines.identity.oidc.authorize import CODE
-from strongroom_node.engines.identity.oidc.clients import client_of
-from strongroom_node.engines.identity.oidc.errors import Refusal, invalid
-from strongroom_node.engines.identity.oidc.jws import half_hash
-from strongroom_node.engines.identity.oidc.keyring import now_of
-from strongroom_node.engines.identity.oidc.providers import issuer, provider_of
-from strongroom_node.engines.identity.oidc.records import Client, Grant, Provider
+from strongroom_node.engines.identity.oidc.clients import find_client_by_id
+from strongroom_node.engines.identity.oidc.errors import OAuthError, build_invalid_request_error
+from strongroom_node.engines.identity.oidc.jws import compute_half_hash
+from strongroom_node.engines.identity.oidc.keyring import get_unix_time
+from strongroom_node.engines.identity.oidc.providers import build_issuer_url, find_provider
+from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import SCOPES
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.fields import Text
@@ -26,49 +26,51 @@ ACCESS: Final = "access"
 _GRANT_TYPE: Final = "authorization_code"
 
 
-async def token(engine: IdentityEngine, request: Request) -> Response | None:
+async def handle_token(engine: IdentityEngine, request: Request) -> Response | None:
     """Exchange an authorization code for an ID token and an access token."""
     try:
         return await _exchange_code(engine, request)
-    except Refusal as refusal:
-        return refusal.answer(authenticate="Basic")
+    except OAuthError as refusal:
+        return refusal.to_response(authenticate="Basic")
 
 
 async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     name = request.fields["name"]
-    provider = provider_of(engine, name)
+    provider = find_provider(engine, name)
     if provider is None:
-        raise invalid("provider not found")
+        raise build_invalid_request_error("provider not found")
     client = _authenticate_client(engine, request)
     _check_client_allowed(engine, provider, client)
     if request.get("grant_type", "") != _GRANT_TYPE:
-        raise Refusal("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
+        raise OAuthError("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
     for needed in ("code", "redirect_uri"):
         if not request.get(needed, ""):
-            raise invalid(f"{needed} parameter is required")
-    now = now_of(engine)
+            raise build_invalid_request_error(f"{needed} parameter is required")
+    now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:  # the code is consumed even if the exchange fails
-        grant = grants.take(tx, CODE, request.get("code"), now)
+        grant = grants.consume_grant(tx, CODE, request.get("code"), now)
     await tx.commit()
     if grant is None or (grant.provider, grant.client_id) != (name, client.client_id):
-        raise Refusal("invalid_grant", "authorization grant is invalid or expired")
+        raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
     if request.get("redirect_uri") != grant.redirect_uri:
-        raise Refusal("invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request")
+        raise OAuthError(
+            "invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request"
+        )
     _verify_pkce(grant, request.get("code_verifier", ""))
     claims = _build_claims(engine, grant, client, now)
-    key = keyring.ring(engine, client.key)
+    key = keyring.require_named_key(engine, client.key)
     with engine.store.oidc.transaction() as tx:
-        access = grants.give(tx, ACCESS, grant, now + client.access_token_ttl)
+        access = grants.issue_grant(tx, ACCESS, grant, now + client.access_token_ttl)
     await tx.commit()
     algorithm = key.record.algorithm
     claims |= {
-        "iss": issuer(engine, name, provider),
+        "iss": build_issuer_url(engine, name, provider),
         "aud": client.client_id,
         "iat": now,
         "exp": now + client.id_token_ttl,
         "namespace": "root",
-        "at_hash": encode_base64url(half_hash(access, algorithm)),
-        "c_hash": encode_base64url(half_hash(request.get("code"), algorithm)),
+        "at_hash": encode_base64url(compute_half_hash(access, algorithm)),
+        "c_hash": encode_base64url(compute_half_hash(request.get("code"), algorithm)),
     }
     if grant.nonce:
         claims["nonce"] = grant.nonce
@@ -79,8 +81,8 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
     return plain(answer, headers={"Pragma": "no-cache"})
 
 
-def _authenticate_client(engine: IdentityEngine, request: Request) -> Client:
-    """Authenticate the client by HTTP Basic or body fields (RFC 6749, section 2.3.1). Raise Refusal on failure."""
+def _authenticate_client(engine: IdentityEngine, request: Request) -> OIDCClient:
+    """Authenticate the client by HTTP Basic or body fields (RFC 6749, section 2.3.1). Raise OAuthError on failure."""
     client_id, secret = request.get("client_id", ""), request.get("client_secret", "")
     scheme, _, given = request.header("Authorization").partition(" ")
     if scheme.lower() == "basic":
@@ -90,27 +92,27 @@ def _authenticate_client(engine: IdentityEngine, request: Request) -> Client:
             raise _build_invalid_client_error() from None
         client_id, secret = unquote_plus(client_id), unquote_plus(secret)
     if not client_id:
-        raise invalid("client_id parameter is required")
-    found = client_of(engine, client_id)
+        raise build_invalid_request_error("client_id parameter is required")
+    found = find_client_by_id(engine, client_id)
     if found is None or not hmac.compare_digest(found[1].client_secret.encode(), secret.encode(errors="replace")):
         raise _build_invalid_client_error()
     return found[1]
 
 
-def _check_client_allowed(engine: IdentityEngine, provider: Provider, client: Client) -> None:
-    """Raise Refusal unless both the provider and the signing key allow the client."""
-    if not provider.allows(client.client_id):
-        raise invalid("client is not authorized to use the provider")
-    if not keyring.ring(engine, client.key).record.allows(client.client_id):
-        raise invalid("client is not authorized to use the key")
+def _check_client_allowed(engine: IdentityEngine, provider: OIDCProvider, client: OIDCClient) -> None:
+    """Raise OAuthError unless both the provider and the signing key allow the client."""
+    if not provider.allows_client(client.client_id):
+        raise build_invalid_request_error("client is not authorized to use the provider")
+    if not keyring.require_named_key(engine, client.key).record.allows_client(client.client_id):
+        raise build_invalid_request_error("client is not authorized to use the key")
 
 
-def _build_invalid_client_error() -> Refusal:
-    return Refusal("invalid_client", "client failed to authenticate", 401)
+def _build_invalid_client_error() -> OAuthError:
+    return OAuthError("invalid_client", "client failed to authenticate", 401)
 
 
 def _verify_pkce(grant: Grant, verifier: str) -> None:
-    """Raise Refusal unless the code verifier matches the code's challenge (PKCE, RFC 7636, section 4.6).
+    """Raise OAuthError unless the code verifier matches the code's challenge (PKCE, RFC 7636, section 4.6).
 
     A verifier for a code without a challenge is rejected too, as a PKCE downgrade attack (RFC 9700, section 4.8).
     """
@@ -120,50 +122,50 @@ def _verify_pkce(grant: Grant, verifier: str) -> None:
     if grant.code_challenge_method == "S256":
         made = encode_base64url(hashlib.sha256(verifier.encode(errors="replace")).digest())
     if not verifier or not hmac.compare_digest(made.encode(errors="replace"), grant.code_challenge.encode()):
-        raise Refusal("invalid_grant", "invalid code_verifier for the code_challenge")
+        raise OAuthError("invalid_grant", "invalid code_verifier for the code_challenge")
 
 
-def _build_claims(engine: IdentityEngine, grant: Grant, client: Client, now: int) -> dict[str, Any]:
+def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now: int) -> dict[str, Any]:
     """Return the user's current claims for the granted scopes.
 
-    Raises Refusal if the user may no longer log in to the client, or if two scopes produce the same claim.
+    Raises OAuthError if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
     identity = engine.store.get_template_context(grant.entity_id)
     if identity is None or not may_log_in(engine, grant.entity_id, client):
-        raise Refusal("access_denied", "identity entity not authorized by client assignment")
+        raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     claims: dict[str, Any] = {}
     for name in grant.scopes:
         scope = SCOPES.get(engine.store.oidc, name)
-        made = {} if scope is None else template.fill(scope.template, identity, now)
+        made = {} if scope is None else template.render_claims(scope.template, identity, now)
         if twice := claims.keys() & made.keys():
-            raise invalid(f'more than one of the requested scopes makes the claim "{min(twice)}"')
+            raise build_invalid_request_error(f'more than one of the requested scopes makes the claim "{min(twice)}"')
         claims |= made
     return {**claims, "sub": identity.id}
 
 
-async def userinfo(engine: IdentityEngine, request: Request) -> Response | None:
+async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the user's claims to the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
     try:
         grant, client = _resolve_access_token(engine, request)
-        return plain(_build_claims(engine, grant, client, now_of(engine)))
-    except Refusal as refusal:
+        return plain(_build_claims(engine, grant, client, get_unix_time(engine)))
+    except OAuthError as refusal:
         told = f'Bearer error="{refusal.error}",error_description="{refusal.description}"'
-        return refusal.answer(authenticate=told)
+        return refusal.to_response(authenticate=told)
 
 
-def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, Client]:
-    """Return the grant and client of the request's access token. Raise Refusal if the token is invalid."""
+def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:
+    """Return the grant and client of the request's access token. Raise OAuthError if the token is invalid."""
     name = request.fields["name"]
-    grant, provider = grants.look(engine, ACCESS, request.token), provider_of(engine, name)
-    client = None if grant is None else client_of(engine, grant.client_id)
+    grant, provider = grants.find_grant(engine, ACCESS, request.token), find_provider(engine, name)
+    client = None if grant is None else find_client_by_id(engine, grant.client_id)
     if (
         grant is None
         or client is None
         or provider is None
         or grant.provider != name
-        or not provider.allows(grant.client_id)
+        or not provider.allows_client(grant.client_id)
     ):
-        raise Refusal("invalid_token", "access token is malformed, expired or not of this provider", 401)
+        raise OAuthError("invalid_token", "access token is malformed, expired or not of this provider", 401)
     return grant, client[1]
 
 
@@ -179,15 +181,15 @@ PATHS = (
             "client_secret": Text("Its secret.", secret=True),
             "code_verifier": Text("Proof that the client asked for the code (PKCE).", secret=True),
         },
-        update=token,
+        update=handle_token,
         unauthenticated=True,
         help="Exchange a code for tokens.",
     ),
     Path(
         "oidc/provider/{name}/userinfo",
         fields={"name": Text("Name of the provider.")},
-        read=userinfo,
-        update=userinfo,
+        read=handle_userinfo,
+        update=handle_userinfo,
         unauthenticated=True,
         where=Where.ANY,
         help="Read the claims of the user who gave an access token.",

@@ -11,13 +11,13 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.oidc.keyring import now_of
+from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.records import Grant
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 
 GRANTS: Final = "grant/"
-CODE_SECONDS: Final = 300
+CODE_TTL_SECONDS: Final = 300
 """RFC 6749 recommends at most ten minutes (section 4.1.2). A client needs only seconds."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -28,7 +28,7 @@ _SWEEP_MINUTES: Final = 1500
 """Number of minutes that one sweep deletes: over a day's worth, in case there was no active node for that long."""
 
 
-def give(tx: Transaction, kind: str, grant: Grant, ends: int) -> str:
+def issue_grant(tx: Transaction, kind: str, grant: Grant, ends: int) -> str:
     """Store a grant until `ends` and return its code or token. `kind` keeps a code from being used as a token."""
     text = f"{-(-ends // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
     tx.put(_build_grant_key(kind, text), _encode((ends, grant)))
@@ -46,7 +46,7 @@ def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
     return grant if ends > now else None
 
 
-def take(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
+def consume_grant(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
     """Return an unexpired grant and delete it, so that it can be used only once."""
     if _TEXT.fullmatch(text) is None:
         return None
@@ -57,18 +57,18 @@ def take(tx: Transaction, kind: str, text: str, now: int) -> Grant | None:
     return _decode_if_unexpired(packed, now)
 
 
-def look(engine: IdentityEngine, kind: str, text: str) -> Grant | None:
+def find_grant(engine: IdentityEngine, kind: str, text: str) -> Grant | None:
     """Return an unexpired grant without consuming it."""
     return (
-        _decode_if_unexpired(engine.store.oidc.get(_build_grant_key(kind, text)), now_of(engine))
+        _decode_if_unexpired(engine.store.oidc.get(_build_grant_key(kind, text)), get_unix_time(engine))
         if _TEXT.fullmatch(text)
         else None
     )
 
 
-async def sweep(engine: IdentityEngine) -> None:
+async def delete_expired_grants(engine: IdentityEngine) -> None:
     """Delete expired grants."""
-    now = f"{now_of(engine) // 60:08x}"
+    now = f"{get_unix_time(engine) // 60:08x}"
     for minute in engine.store.oidc.list_page(GRANTS, limit=_SWEEP_MINUTES):
         if minute.rstrip("/") >= now:
             return

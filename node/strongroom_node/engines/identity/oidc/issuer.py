@@ -12,7 +12,7 @@ ISSUER_SET: Final = (
 )
 
 
-def issuer_of(engine: IdentityEngine, configured: str, path: str) -> str:
+def resolve_issuer_url(engine: IdentityEngine, configured: str, path: str) -> str:
     """Return the issuer URL. By default it uses the active node's address, so only that node can compute it."""
     if not configured:
         with engine.store.oidc.transaction():  # makes a standby forward the request
@@ -20,7 +20,7 @@ def issuer_of(engine: IdentityEngine, configured: str, path: str) -> str:
     return f"{configured or engine.system.api_address()}/v1/identity/oidc{path}"
 
 
-def checked_issuer(text: str) -> str:
+def validate_issuer_url(text: str) -> str:
     """Return the issuer unchanged. Raise BadRequest unless it has only a scheme, a host and an optional port."""
     if not text:
         return ""

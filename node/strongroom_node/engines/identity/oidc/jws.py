@@ -17,16 +17,16 @@ from strongroom_storage.crypto.entropy import random_uuid
 if TYPE_CHECKING:
     from joserfc._rfc7515.model import JWSAlgModel  # the library has no public name for this type
 
-Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
-_MAKERS: Final[dict[str, Callable[[], Private]]] = {
+_GENERATORS: Final[dict[str, Callable[[], PrivateKey]]] = {
     **dict.fromkeys(("RS256", "RS384", "RS512"), lambda: rsa.generate_private_key(65537, 2048)),
     "ES256": lambda: ec.generate_private_key(ec.SECP256R1()),
     "ES384": lambda: ec.generate_private_key(ec.SECP384R1()),
     "ES512": lambda: ec.generate_private_key(ec.SECP521R1()),
     "EdDSA": ed25519.Ed25519PrivateKey.generate,
 }
-ALGORITHMS: Final = tuple(_MAKERS)
+ALGORITHMS: Final = tuple(_GENERATORS)
 _CLASSES: Final[dict[str, type[Key]]] = {"RS": RSAKey, "ES": ECKey, "Ed": OKPKey}
 
 TOKEN_BYTES_MAX: Final = 64 << 10
@@ -53,9 +53,9 @@ class _Registry(JWSRegistry):
 _READING: Final = _Registry()
 
 
-def generate(algorithm: str) -> SigningKey:
+def generate_key_pair(algorithm: str) -> SigningKey:
     """Generate a key pair. RSA takes 50 ms or more."""
-    private: Any = _MAKERS[algorithm]()  # its type matches the key class chosen below
+    private: Any = _GENERATORS[algorithm]()  # its type matches the key class chosen below
     packed = private.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -64,7 +64,7 @@ def generate(algorithm: str) -> SigningKey:
     return SigningKey(private=packed, public={name: str(value) for name, value in public.items()})
 
 
-def load(key: SigningKey) -> Key:
+def load_private_key(key: SigningKey) -> Key:
     """Load a private key for signing.
 
     RSA key validation is skipped, because the cluster generated the key and the primality tests block all other threads
@@ -81,7 +81,7 @@ def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
     return jwt.encode({"alg": algorithm, "kid": public["kid"]}, claims, key, registry=registry, default_type=None)
 
 
-def key_id(text: str) -> str:
+def read_key_id(text: str) -> str:
     """Return a token's unverified key ID (`kid`). Raise TokenInvalid if the token is malformed."""
     try:
         header = jws.extract_compact(text.encode(), registry=_READING).headers()
@@ -100,7 +100,7 @@ def verify(public: dict[str, str], text: str) -> dict[str, Any]:
         raise TokenInvalid("the signature does not fit") from None
 
 
-def half_hash(text: str, algorithm: str) -> bytes:
+def compute_half_hash(text: str, algorithm: str) -> bytes:
     """Return the left half of a hash, for `at_hash` and `c_hash` (OpenID Connect Core 1.0, section 3.1.3.6)."""
     name = "sha512" if algorithm == "EdDSA" else f"sha{algorithm[2:]}"
     digest = hashlib.new(name, text.encode()).digest()

@@ -14,12 +14,12 @@ from strongroom_node.engines.identity.oidc.store import DEFAULT, DUE, KEYS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 
 DEFAULT_ALGORITHM: Final = "RS256"
-PAGE: Final = 64
+PAGE_SIZE: Final = 64
 
 _log = structlog.get_logger("identity")
 
 
-class KeyRing:
+class LoadedNamedKey:
     """A named key that is ready to sign, cached between requests."""
 
     __slots__ = ("_signing", "record")
@@ -32,57 +32,57 @@ class KeyRing:
         """Sign the claims as a JWT. Raise BadRequest if they exceed the size limit."""
         public = self.record.signing.public
         if self._signing is None:
-            self._signing = jws.load(self.record.signing)
+            self._signing = jws.load_private_key(self.record.signing)
         if len(msgspec.json.encode(claims)) > jws.TOKEN_BYTES_MAX:
             raise BadRequest(f"the token would have more than {jws.TOKEN_BYTES_MAX} bytes")
         return jws.sign(self._signing, public, claims)
 
-    def public(self, now: int) -> Iterator[dict[str, str]]:
+    def iter_public_keys(self, now: int) -> Iterator[dict[str, str]]:
         """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""
         yield self.record.signing.public
         yield self.record.following.public
         yield from (key.public for key in self.record.retired if key.ends > now)
 
 
-def ring(engine: IdentityEngine, name: str) -> KeyRing:
+def require_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey:
     """Return a named key. Raise BadRequest if it does not exist."""
-    found = engine.store.oidc.get_checked(KEYS.folder + name, KeyRing)
+    found = engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
     if found is None:
         raise BadRequest(f'cannot find key "{name[:100]}"')
     return found
 
 
-def now_of(engine: IdentityEngine) -> int:
+def get_unix_time(engine: IdentityEngine) -> int:
     """Return the current time in whole Unix seconds."""
     return int(engine.system.now())
 
 
-async def sign(engine: IdentityEngine, key: KeyRing, claims: dict[str, Any]) -> str:
+async def sign(engine: IdentityEngine, key: LoadedNamedKey, claims: dict[str, Any]) -> str:
     """Sign the claims as a JWT. RSA signing runs off the event loop."""
     if key.record.algorithm.startswith("RS"):
         return await engine.system.run_blocking(key.sign, claims)
     return key.sign(claims)
 
 
-async def new_keys(engine: IdentityEngine, algorithm: str, count: int) -> list[SigningKey]:
+async def generate_key_pairs(engine: IdentityEngine, algorithm: str, count: int) -> list[SigningKey]:
     """Generate key pairs. On a standby, raise NotActive before generating any."""
     with engine.store.oidc.transaction():
         pass
-    return [await engine.system.run_long(jws.generate, algorithm) for _ in range(count)]
+    return [await engine.system.run_long(jws.generate_key_pair, algorithm) for _ in range(count)]
 
 
-async def ensure_default(engine: IdentityEngine, name: str) -> None:
+async def ensure_default_key(engine: IdentityEngine, name: str) -> None:
     """Create the default key if `name` refers to it and it does not exist yet."""
     if name != DEFAULT or engine.store.oidc.index_of(KEYS.folder + DEFAULT):
         return
-    one, two = await new_keys(engine, DEFAULT_ALGORITHM, 2)
+    one, two = await generate_key_pairs(engine, DEFAULT_ALGORITHM, 2)
     with engine.store.oidc.transaction() as tx:
         if KEYS.get(tx, DEFAULT) is None:
-            KEYS.put(tx, DEFAULT, None, default_key(one, two, now_of(engine)))
+            KEYS.put(tx, DEFAULT, None, build_default_key(one, two, get_unix_time(engine)))
     await tx.commit()
 
 
-def default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
+def build_default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
     """Build the default key with its initial settings."""
     return NamedKey(
         algorithm=DEFAULT_ALGORITHM,
@@ -95,38 +95,42 @@ def default_key(one: SigningKey, two: SigningKey, now: int) -> NamedKey:
     )
 
 
-def rotated(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
+def build_rotated_key(key: NamedKey, new: SigningKey, now: int, verification_ttl: int) -> NamedKey:
     """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
     old = SigningKey(public=key.signing.public, ends=now + verification_ttl)
     kept = tuple(one for one in key.retired if one.ends > now)
     return msgspec.structs.replace(key, signing=key.following, following=new, retired=(*kept, old), rotated=now)
 
 
-async def rotate(
+async def rotate_key(
     engine: IdentityEngine, name: str, verification_ttl: int | None = None, *, if_due: bool = False
 ) -> None:
     """Rotate a key now. Raise BadRequest if it does not exist."""
     before = KEYS.get(engine.store.oidc, name)
     if before is None:
         raise BadRequest(f'no named key found at "{name[:100]}"')
-    (new,) = await new_keys(engine, before.algorithm, 1)
-    now = now_of(engine)
+    (new,) = await generate_key_pairs(engine, before.algorithm, 1)
+    now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
-        if before is not None and before.algorithm == new.public["alg"] and not (if_due and before.due > now):
+        if (
+            before is not None
+            and before.algorithm == new.public["alg"]
+            and not (if_due and before.next_rotation_time > now)
+        ):
             ttl = before.verification_ttl if verification_ttl is None else verification_ttl
-            KEYS.put(tx, name, before, rotated(before, new, now, ttl))
+            KEYS.put(tx, name, before, build_rotated_key(before, new, now, ttl))
     await tx.commit()
 
 
-async def rotate_due(engine: IdentityEngine) -> None:
+async def rotate_due_keys(engine: IdentityEngine) -> None:
     """Rotate each key that is due, once."""
-    now = now_of(engine)
-    for entry in engine.store.oidc.walk(DUE, limit=PAGE):
+    now = get_unix_time(engine)
+    for entry in engine.store.oidc.walk(DUE, limit=PAGE_SIZE):
         at, _, name = entry.partition("/")
         if int(at, 16) > now:
             return
         try:
-            await rotate(engine, name, if_due=True)
+            await rotate_key(engine, name, if_due=True)
         except RequestError as error:  # one failure must not block the other keys
             _log.error("signing key not rotated", key=name, error=type(error).__name__)

@@ -7,9 +7,9 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
-from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, now_of
+from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, get_unix_time
 from strongroom_node.engines.identity.oidc.records import ANY, DAY, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.store import DEFAULT, IN_STORE, KEYS, follow_key
+from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, sync_key_change
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -22,8 +22,10 @@ ROTATION_SECONDS_MIN: Final = 60
 VERIFICATIONS_MAX: Final = 10
 """Maximum `verification_ttl` in rotation periods, which bounds the number of published retired keys."""
 
-_DEFAULTS: Final = keyring.default_key(SigningKey(public={}), SigningKey(public={}), 0)
-_SHOWN: Final = Records(KEYS.folder, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=follow_key, **IN_STORE)
+_DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
+_API_KEYS: Final = Records(
+    KEYS.folder, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=sync_key_change, **RECORD_OPTIONS
+)
 """The keys as the API presents them: the default key appears even before it is generated."""
 
 
@@ -50,17 +52,21 @@ def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, An
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a key or update its settings. Changing the algorithm replaces the key pairs immediately."""
     name = request.fields["name"]
-    await keyring.ensure_default(engine, name)
+    await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
     wanted = _resolve_settings(request, before)
     is_new = before is None or before.algorithm != wanted["algorithm"]
-    fresh = await keyring.new_keys(engine, wanted["algorithm"], 2) if is_new else []
-    now = now_of(engine)
+    fresh = await keyring.generate_key_pairs(engine, wanted["algorithm"], 2) if is_new else []
+    now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
         wanted = _resolve_settings(request, before)
         if fresh:
-            retired = () if before is None else keyring.rotated(before, fresh[1], now, before.verification_ttl).retired
+            retired = (
+                ()
+                if before is None
+                else keyring.build_rotated_key(before, fresh[1], now, before.verification_ttl).retired
+            )
             after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **wanted)
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted meanwhile')
@@ -82,15 +88,15 @@ async def rotate(engine: IdentityEngine, request: Request) -> Response | None:
     """Rotate a key, so that its next key pair signs from now on."""
     ttl = request.fields.get("verification_ttl")
     name = request.fields["name"]
-    await keyring.ensure_default(engine, name)
-    await keyring.rotate(engine, name, None if ttl is None else int(ttl))
+    await keyring.ensure_default_key(engine, name)
+    await keyring.rotate_key(engine, name, None if ttl is None else int(ttl))
     return None
 
 
 _NAME: Final = Text("Name of the key.")
 
 PATHS = (
-    *_SHOWN.paths(
+    *_API_KEYS.paths(
         "oidc/key/{name}",
         fields={
             "name": _NAME,

@@ -8,9 +8,9 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
-from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, checked_issuer, issuer_of
+from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, resolve_issuer_url, validate_issuer_url
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
-from strongroom_node.engines.identity.oidc.records import ANY, Provider
+from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
@@ -20,21 +20,21 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing, plain
 
 
-def provider_of(engine: IdentityEngine, name: str) -> Provider | None:
+def find_provider(engine: IdentityEngine, name: str) -> OIDCProvider | None:
     """Return the provider with this name, or None."""
     return PROVIDERS.get(engine.store.oidc, name)
 
 
-def issuer(engine: IdentityEngine, name: str, provider: Provider) -> str:
+def build_issuer_url(engine: IdentityEngine, name: str, provider: OIDCProvider) -> str:
     """Return a provider's issuer URL."""
-    return issuer_of(engine, provider.issuer, f"/provider/{name}")
+    return resolve_issuer_url(engine, provider.issuer, f"/provider/{name}")
 
 
-def _update_provider(before: Provider | None, request: Request) -> Provider:
+def _update_provider(before: OIDCProvider | None, request: Request) -> OIDCProvider:
     """Return the provider updated with the request's fields. Raise BadRequest for an invalid issuer."""
-    provider = apply_request_fields(before or Provider(), request)
-    return Provider(
-        issuer=checked_issuer(provider.issuer),
+    provider = apply_request_fields(before or OIDCProvider(), request)
+    return OIDCProvider(
+        issuer=validate_issuer_url(provider.issuer),
         allowed_client_ids=tuple(dict.fromkeys(provider.allowed_client_ids)),
         scopes_supported=tuple(dict.fromkeys(provider.scopes_supported)),
     )
@@ -47,19 +47,19 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(warnings=warnings) if warnings else None
 
 
-def _warn_of_duplicate_claims(engine: IdentityEngine, provider: Provider) -> Iterator[str]:
+def _warn_of_duplicate_claims(engine: IdentityEngine, provider: OIDCProvider) -> Iterator[str]:
     """Yield a warning for each claim that several scopes produce. A login cannot request such scopes together."""
     makers: dict[str, str] = {}
     for name in provider.scopes_supported:
         scope = SCOPES.get(engine.store.oidc, name)
-        for claim in () if scope is None else template.check(scope.template):
+        for claim in () if scope is None else template.validate_template(scope.template):
             if claim in makers:
                 yield f'scopes "{makers[claim]}" and "{name}" both make the claim "{claim}": ask for one of them'
             makers.setdefault(claim, name)
 
 
-def _describe_provider(engine: IdentityEngine, name: str, provider: Provider) -> dict[str, Any]:
-    return {**msgspec.structs.asdict(provider), "issuer": issuer(engine, name, provider)}
+def _describe_provider(engine: IdentityEngine, name: str, provider: OIDCProvider) -> dict[str, Any]:
+    return {**msgspec.structs.asdict(provider), "issuer": build_issuer_url(engine, name, provider)}
 
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
@@ -71,11 +71,11 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:
     """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
-    found = ((name, provider_of(engine, name)) for name in PROVIDERS.names(engine.store.oidc, *request.page))
+    found = ((name, find_provider(engine, name)) for name in PROVIDERS.names(engine.store.oidc, *request.page))
     shown = {
         name: _describe_provider(engine, name, provider)
         for name, provider in found
-        if provider is not None and (not client_id or provider.allows(client_id))
+        if provider is not None and (not client_id or provider.allows_client(client_id))
     }
     return listing(list(shown), shown)
 
@@ -83,18 +83,18 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 # --- discovery endpoints for clients
 
 
-def _require_provider(engine: IdentityEngine, request: Request) -> tuple[str, Provider]:
+def _require_provider(engine: IdentityEngine, request: Request) -> tuple[str, OIDCProvider]:
     name = request.fields["name"]
-    provider = provider_of(engine, name)
+    provider = find_provider(engine, name)
     if provider is None:
         raise NotFound
     return name, provider
 
 
-async def discovery(engine: IdentityEngine, request: Request) -> Response | None:
+async def read_discovery_document(engine: IdentityEngine, request: Request) -> Response | None:
     """Return a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
     name, provider = _require_provider(engine, request)
-    made_by = issuer(engine, name, provider)
+    made_by = build_issuer_url(engine, name, provider)
     page = made_by.replace("/v1/", "/ui/vault/", 1)
     return plain(
         {
@@ -117,13 +117,21 @@ async def discovery(engine: IdentityEngine, request: Request) -> Response | None
     )
 
 
-async def public_keys(engine: IdentityEngine, request: Request) -> Response | None:
+async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the JWKS with the public keys of all clients that may use a provider."""
     _, provider = _require_provider(engine, request)
     clients = CLIENTS.all(engine.store.oidc).values()
-    used = {client.key for client in clients if provider.allows(client.client_id)}
-    now = keyring.now_of(engine)
-    return plain({"keys": [public for name in sorted(used) for public in keyring.ring(engine, name).public(now)]})
+    used = {client.key for client in clients if provider.allows_client(client.client_id)}
+    now = keyring.get_unix_time(engine)
+    return plain(
+        {
+            "keys": [
+                public
+                for name in sorted(used)
+                for public in keyring.require_named_key(engine, name).iter_public_keys(now)
+            ]
+        }
+    )
 
 
 _NAME: Final = Text("Name of the provider.")
@@ -150,14 +158,14 @@ PATHS = (
     Path(
         "oidc/provider/{name}/.well-known/openid-configuration",
         fields={"name": _NAME},
-        read=discovery,
+        read=read_discovery_document,
         unauthenticated=True,
         help="Read what a client has to know of a provider.",
     ),
     Path(
         "oidc/provider/{name}/.well-known/keys",
         fields={"name": _NAME},
-        read=public_keys,
+        read=read_jwks,
         unauthenticated=True,
         help="Read the keys of a provider's tokens.",
     ),

@@ -8,7 +8,7 @@ DAY: Final = 86400
 ANY: Final = "*"
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class OIDCRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Base class of the OIDC records. Their repr never includes their contents."""
 
     def __repr__(self) -> str:
@@ -16,13 +16,13 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<{type(self).__name__}>"
 
 
-class Config(Record, frozen=True, kw_only=True, omit_defaults=True):
+class Config(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """The identity token configuration. An empty `issuer` selects the active node's address."""
 
     issuer: str = ""
 
 
-class SigningKey(Record, frozen=True, kw_only=True, omit_defaults=True):
+class SigningKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """A key pair. `private` is PKCS#8, and empty once retired. `public` is a JWK with `kid`, `alg` and `use`."""
 
     public: dict[str, str]
@@ -31,7 +31,7 @@ class SigningKey(Record, frozen=True, kw_only=True, omit_defaults=True):
     """When a retired key stops verifying tokens; 0 for the current and the next key."""
 
 
-class NamedKey(Record, frozen=True, kw_only=True, omit_defaults=True):
+class NamedKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """A rotating key. `following` signs after the next rotation, and is published in advance."""
 
     algorithm: str
@@ -44,16 +44,16 @@ class NamedKey(Record, frozen=True, kw_only=True, omit_defaults=True):
     rotated: int
 
     @property
-    def due(self) -> int:
+    def next_rotation_time(self) -> int:
         """Return the time of the next automatic rotation."""
         return self.rotated + self.rotation_period
 
-    def allows(self, client_id: str) -> bool:
+    def allows_client(self, client_id: str) -> bool:
         """Return whether the key may sign tokens for this client."""
         return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
 
 
-class Role(Record, frozen=True, kw_only=True, omit_defaults=True):
+class Role(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """An identity token role: the signing key, audience, claims template and TTL."""
 
     key: str
@@ -62,21 +62,21 @@ class Role(Record, frozen=True, kw_only=True, omit_defaults=True):
     ttl: int = DAY
 
 
-class Scope(Record, frozen=True, kw_only=True, omit_defaults=True):
+class Scope(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """A set of claims that clients may request."""
 
     template: str = ""
     description: str = ""
 
 
-class Assignment(Record, frozen=True, kw_only=True, omit_defaults=True):
+class Assignment(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """The entities and groups that may log in to a client."""
 
     entity_ids: tuple[str, ...] = ()
     group_ids: tuple[str, ...] = ()
 
 
-class Client(Record, frozen=True, kw_only=True, omit_defaults=True):
+class OIDCClient(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """An application that users log in to. A public client has no secret."""
 
     client_id: str
@@ -89,19 +89,19 @@ class Client(Record, frozen=True, kw_only=True, omit_defaults=True):
     access_token_ttl: int = DAY
 
 
-class Provider(Record, frozen=True, kw_only=True, omit_defaults=True):
+class OIDCProvider(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """An OIDC provider: its allowed clients and supported scopes."""
 
     issuer: str = ""
     allowed_client_ids: tuple[str, ...] = ()
     scopes_supported: tuple[str, ...] = ()
 
-    def allows(self, client_id: str) -> bool:
+    def allows_client(self, client_id: str) -> bool:
         """Return whether this client may use the provider."""
         return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
 
 
-class Grant(Record, frozen=True, kw_only=True, omit_defaults=True):
+class Grant(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     """A user's authorization of a client, represented first by a code and then by an access token."""
 
     provider: str

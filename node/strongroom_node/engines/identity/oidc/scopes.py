@@ -24,8 +24,8 @@ def _update_scope(before: Scope | None, request: Request) -> Scope:
         raise BadRequest('the "openid" scope name is reserved')
     if _SCOPE_NAME.fullmatch(name) is None:
         raise BadRequest("a scope is named by printable ASCII characters without space, quote and backslash")
-    text = template.decoded(request.get("template", before.template))
-    template.check(text)
+    text = template.decode_template(request.get("template", before.template))
+    template.validate_template(text)
     return apply_request_fields(before, request, template=text)
 
 

@@ -7,10 +7,10 @@ from typing import Any, Final
 from strongroom_node.engines.identity.oidc.records import (
     ANY,
     Assignment,
-    Client,
     Config,
     NamedKey,
-    Provider,
+    OIDCClient,
+    OIDCProvider,
     Role,
     Scope,
 )
@@ -31,31 +31,31 @@ CLIENT_IDS: Final = "client-id/"
 """Index from client ID to client name."""
 
 
-def follow_key(tx: Transaction, name: str, before: NamedKey | None, after: NamedKey | None) -> None:
+def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: NamedKey | None) -> None:
     """Update a key's entry in the rotation index. Raise BadRequest if the change would break a role or client."""
     if after is None:
         if name == DEFAULT:
             raise BadRequest(f'deletion of key "{name}" not allowed')
-        for kind, users in references(tx, name).items():
+        for kind, users in find_key_references(tx, name).items():
             _check_unused("key", name, kind, users)
     elif before is not None and after.verification_ttl < before.verification_ttl:
-        for kind, ttls in references(tx, name).items():
+        for kind, ttls in find_key_references(tx, name).items():
             if any(ttl > after.verification_ttl for ttl in ttls.values()):
                 raise BadRequest(
                     f'unable to update key "{name}" because it is referenced by {kind} whose tokens last longer than '
                     f"{after.verification_ttl} seconds"
                 )
     if before is not None:
-        tx.delete(_build_due_path(before.due, name))
+        tx.delete(_build_due_path(before.next_rotation_time, name))
     if after is not None:
-        tx.put(_build_due_path(after.due, name), b"")
+        tx.put(_build_due_path(after.next_rotation_time, name), b"")
 
 
 def _build_due_path(at: int, name: str) -> str:
     return f"{DUE}{at:016x}/{name}"
 
 
-def references(tx: Transaction, name: str) -> dict[str, dict[str, int]]:
+def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]:
     """Return the `roles` and `clients` that use a key, each by name with its token TTL in seconds."""
     roles, clients = ROLES.all(tx), CLIENTS.all(tx)
     return {
@@ -96,7 +96,7 @@ def _check_assignment(tx: Transaction, name: str, _before: Assignment | None, af
         _check_unused("assignment", name, "clients", users)
 
 
-def _update_client_index(tx: Transaction, name: str, before: Client | None, after: Client | None) -> None:
+def _update_client_index(tx: Transaction, name: str, before: OIDCClient | None, after: OIDCClient | None) -> None:
     """Update the client ID index. Raise BadRequest for an unknown assignment or key, or too long an ID token TTL."""
     if after is None:
         if before is not None:
@@ -113,7 +113,7 @@ def _update_client_index(tx: Transaction, name: str, before: Client | None, afte
     tx.put(CLIENT_IDS + after.client_id, name.encode())
 
 
-def _check_provider(tx: Transaction, name: str, _before: Provider | None, after: Provider | None) -> None:
+def _check_provider(tx: Transaction, name: str, _before: OIDCProvider | None, after: OIDCProvider | None) -> None:
     """Raise BadRequest if a provider lists an unknown scope, or if the default provider would be deleted."""
     if after is None:
         if name == DEFAULT:
@@ -124,25 +124,25 @@ def _check_provider(tx: Transaction, name: str, _before: Provider | None, after:
             raise BadRequest(f'scope "{wanted[:100]}" does not exist')
 
 
-IN_STORE: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}
+RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}
 """Shared `Records` options: any name is valid, and records are in the identity store rather than in the mount."""
 
-CONFIG: Final = Records("config", Config, built_in={"": Config()}, **IN_STORE)
-KEYS: Final = Records("key/", NamedKey, on_change=follow_key, **IN_STORE)
-ROLES: Final = Records("role/", Role, on_change=_check_role, **IN_STORE)
-SCOPES: Final = Records("scope/", Scope, on_change=_check_scope, **IN_STORE)
+CONFIG: Final = Records("config", Config, built_in={"": Config()}, **RECORD_OPTIONS)
+KEYS: Final = Records("key/", NamedKey, on_change=sync_key_change, **RECORD_OPTIONS)
+ROLES: Final = Records("role/", Role, on_change=_check_role, **RECORD_OPTIONS)
+SCOPES: Final = Records("scope/", Scope, on_change=_check_scope, **RECORD_OPTIONS)
 ASSIGNMENTS: Final = Records(
     "assignment/",
     Assignment,
     built_in={ALLOW_ALL: Assignment(entity_ids=(ANY,), group_ids=(ANY,))},
     on_change=_check_assignment,
-    **IN_STORE,
+    **RECORD_OPTIONS,
 )
-CLIENTS: Final = Records("client/", Client, on_change=_update_client_index, **IN_STORE)
+CLIENTS: Final = Records("client/", OIDCClient, on_change=_update_client_index, **RECORD_OPTIONS)
 PROVIDERS: Final = Records(
     "provider/",
-    Provider,
-    built_in={DEFAULT: Provider(allowed_client_ids=(ANY,))},
+    OIDCProvider,
+    built_in={DEFAULT: OIDCProvider(allowed_client_ids=(ANY,))},
     on_change=_check_provider,
-    **IN_STORE,
+    **RECORD_OPTIONS,
 )

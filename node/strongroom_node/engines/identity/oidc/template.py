@@ -25,10 +25,10 @@ _TEXT: Final = re.compile(
 )
 _ALIAS_MAP: Final = re.compile(r"identity\.entity\.aliases\.(\w+)\.((?:custom_)?metadata)")
 _TIME: Final = re.compile(r"time\.now(?:\.(plus|minus)\.(\w+))?")
-_NOBODY: Final = IdentityContext(id="", name="")
+_EMPTY_IDENTITY: Final = IdentityContext(id="", name="")
 
 
-def decoded(template: str) -> str:
+def decode_template(template: str) -> str:
     """Return the template, decoding it first if the caller sent it in base64."""
     if "{" in template or not template:
         return template
@@ -38,18 +38,18 @@ def decoded(template: str) -> str:
         return template
 
 
-def check(template: str) -> tuple[str, ...]:
+def validate_template(template: str) -> tuple[str, ...]:
     """Validate a template and return the names of its claims. Raise BadRequest if it is invalid."""
     if len(template) > TEMPLATE_CHARACTERS_MAX:
         raise BadRequest(f"a template has at most {TEMPLATE_CHARACTERS_MAX} characters")
-    claims = fill(template, _NOBODY, 0)
+    claims = render_claims(template, _EMPTY_IDENTITY, 0)
     for name in claims:
         if name in RESERVED:
             raise BadRequest(f'top level key "{name}" not allowed. Restricted keys: {", ".join(RESERVED)}')
     return tuple(claims)
 
 
-def fill(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
+def render_claims(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
     """Render a template's claims for one caller. Raise BadRequest if the template is invalid, for any caller.
 
     Values are inserted as JSON, so that a name cannot close a string and inject another claim.

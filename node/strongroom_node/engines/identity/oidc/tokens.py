@@ -7,9 +7,9 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring, template
-from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, checked_issuer, issuer_of
-from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, key_id, verify
-from strongroom_node.engines.identity.oidc.keyring import now_of
+from strongroom_node.engines.identity.oidc.issuer import ISSUER_SET, resolve_issuer_url, validate_issuer_url
+from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MAX, TokenInvalid, read_key_id, verify
+from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.records import DAY, Config, Role
 from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
 from strongroom_node.sdk.errors import BadRequest
@@ -24,19 +24,19 @@ _CLIENT_ID_CHARACTERS: Final = 26
 
 
 def _resolve_issuer(engine: IdentityEngine) -> str:
-    return issuer_of(engine, (CONFIG.get(engine.store.oidc) or Config()).issuer, "")
+    return resolve_issuer_url(engine, (CONFIG.get(engine.store.oidc) or Config()).issuer, "")
 
 
 async def write_config(engine: IdentityEngine, request: Request) -> Response | None:
     """Set the issuer."""
-    issuer = checked_issuer(request.get("issuer", ""))
+    issuer = validate_issuer_url(request.get("issuer", ""))
     await CONFIG.change(engine, request, lambda _before, _request: Config(issuer=issuer))
     return Response(warnings=[ISSUER_SET]) if issuer else None
 
 
 async def write_role(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a role, or update the provided fields."""
-    await keyring.ensure_default(engine, _update_role(ROLES.find(engine, request), request).key)
+    await keyring.ensure_default_key(engine, _update_role(ROLES.find(engine, request), request).key)
     await ROLES.change(engine, request, _update_role)
     return None
 
@@ -48,19 +48,19 @@ def _update_role(before: Role | None, request: Request) -> Role:
         before,
         request,
         client_id=request.fields.get("client_id") or before.client_id,
-        template=template.decoded(request.fields.get("template", before.template)),
+        template=template.decode_template(request.fields.get("template", before.template)),
         ttl=int(request.fields.get("ttl", before.ttl)),
     )
     if not role.key:
         raise BadRequest("the key parameter is required")
-    template.check(role.template)
+    template.validate_template(role.template)
     return role
 
 
 # --- tokens
 
 
-async def make(engine: IdentityEngine, request: Request) -> Response | None:
+async def issue_token(engine: IdentityEngine, request: Request) -> Response | None:
     """Issue a signed identity token for the caller's entity."""
     entity_id = "" if request.auth is None else request.auth.entity_id
     identity = engine.store.get_template_context(entity_id) if entity_id else None
@@ -70,14 +70,14 @@ async def make(engine: IdentityEngine, request: Request) -> Response | None:
     role = ROLES.get(engine.store.oidc, name)
     if role is None:
         raise BadRequest(f'role "{name[:100]}" not found')
-    key = keyring.ring(engine, role.key)
-    if not key.record.allows(role.client_id):
+    key = keyring.require_named_key(engine, role.key)
+    if not key.record.allows_client(role.client_id):
         raise BadRequest(
             f'the key "{role.key}" does not list the client ID of the role "{name}" as an allowed client ID'
         )
-    now = now_of(engine)
+    now = get_unix_time(engine)
     claims = {
-        **template.fill(role.template, identity, now),
+        **template.render_claims(role.template, identity, now),
         "iss": _resolve_issuer(engine),
         "sub": identity.id,
         "aud": role.client_id,
@@ -99,7 +99,7 @@ async def introspect(engine: IdentityEngine, request: Request) -> Response | Non
 
 
 def _validate_token(engine: IdentityEngine, text: str, client_id: str) -> None:
-    claims, now = _verify_signature(engine, text), now_of(engine)
+    claims, now = _verify_signature(engine, text), get_unix_time(engine)
     if claims.get("iss") != _resolve_issuer(engine):
         raise TokenInvalid("invalid issuer claim (iss)")
     if not isinstance(ends := claims.get("exp"), int) or ends <= now:
@@ -114,7 +114,7 @@ def _verify_signature(engine: IdentityEngine, text: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
     if len(text) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
-    named = key_id(text)
+    named = read_key_id(text)
     public = next((public for public in _list_public_keys(engine) if public["kid"] == named), None)
     if public is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown, or counts no more")
@@ -122,14 +122,18 @@ def _verify_signature(engine: IdentityEngine, text: str) -> dict[str, Any]:
 
 
 def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
-    now = now_of(engine)
-    return [public for name in KEYS.names(engine.store.oidc) for public in keyring.ring(engine, name).public(now)]
+    now = get_unix_time(engine)
+    return [
+        public
+        for name in KEYS.names(engine.store.oidc)
+        for public in keyring.require_named_key(engine, name).iter_public_keys(now)
+    ]
 
 
 # --- endpoints for verifying tokens
 
 
-async def discovery(engine: IdentityEngine, _request: Request) -> Response | None:
+async def read_discovery_document(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the discovery document, which points to the public keys."""
     issuer = _resolve_issuer(engine)
     return plain(
@@ -143,7 +147,7 @@ async def discovery(engine: IdentityEngine, _request: Request) -> Response | Non
     )
 
 
-async def public_keys(engine: IdentityEngine, _request: Request) -> Response | None:
+async def read_jwks(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the public keys as a JWK set (RFC 7517, section 5)."""
     return plain({"keys": _list_public_keys(engine)})
 
@@ -152,7 +156,7 @@ PATHS = (
     Path(
         "oidc/token/{name}",
         fields={"name": Text("Name of the role.", of="oidc/role")},
-        read=make,
+        read=issue_token,
         answer=responses.IDENTITY_TOKEN,
         side_effects=True,
         help="Make an identity token.",
@@ -190,9 +194,9 @@ PATHS = (
     ),
     Path(
         "oidc/.well-known/openid-configuration",
-        read=discovery,
+        read=read_discovery_document,
         unauthenticated=True,
         help="Read where the keys of identity tokens are.",
     ),
-    Path("oidc/.well-known/keys", read=public_keys, unauthenticated=True, help="Read the keys of identity tokens."),
+    Path("oidc/.well-known/keys", read=read_jwks, unauthenticated=True, help="Read the keys of identity tokens."),
 )

@@ -4,32 +4,32 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.engines.pki.acme.challenges import Proof, validate
-from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.challenges import ChallengeProof, validate_challenge
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import AUTHORIZATIONS, Authorization
-from strongroom_node.engines.pki.acme.service import Call, answer
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.acme.service import ACMERequest, build_json_response
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.response import Response
 
 
-def kinds_of(authorization: Authorization) -> tuple[str, ...]:
+def list_challenge_types(authorization: Authorization) -> tuple[str, ...]:
     """Return the challenge types on offer: only dns-01 for a wildcard, and only http-01 for an IP address."""
     if authorization.is_wildcard:
         return ("dns-01",)
     return ("http-01",) if authorization.identifier.type == "ip" else ("http-01", "dns-01", "tls-alpn-01")
 
 
-def _load_authorization(call: Call) -> tuple[str, Authorization]:
+def _load_authorization(call: ACMERequest) -> tuple[str, Authorization]:
     name = call.request.fields["auth_id"]
     found = AUTHORIZATIONS.get(call.engine.view, name) if name.isalnum() and name.isascii() else None
     if found is None or found.account != call.account_id:
-        raise Problem("notFound", "the account has no such authorization")
+        raise ACMEProblem("notFound", "the account has no such authorization")
     if found.expires <= call.engine.now() and found.status == "pending":
         return name, msgspec.structs.replace(found, status="expired")
     return name, found
 
 
-def _describe_challenge(call: Call, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
+def _describe_challenge(call: ACMERequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
     was_tried = authorization.tried == kind
     document: dict[str, Any] = {
         "type": kind,
@@ -38,23 +38,23 @@ def _describe_challenge(call: Call, name: str, authorization: Authorization, kin
         "token": authorization.token,
     }
     if was_tried and authorization.validated:
-        document["validated"] = shown_moment(authorization.validated)
+        document["validated"] = format_timestamp(authorization.validated)
     if was_tried and authorization.error:
         document["error"] = authorization.error
     return document
 
 
-async def read_authorization(call: Call) -> Response:
+async def read_authorization(call: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
     name, found = _load_authorization(call)
     if call.data.get("status") == "deactivated" and found.status in {"pending", "valid"}:
         found = await _update_authorization(call, name, found, status="deactivated")
-    kinds = (found.tried,) if found.status == "valid" else kinds_of(found)
-    return answer(
+    kinds = (found.tried,) if found.status == "valid" else list_challenge_types(found)
+    return build_json_response(
         call,
         {
             "status": found.status,
-            "expires": shown_moment(found.expires),
+            "expires": format_timestamp(found.expires),
             "identifier": {"type": found.identifier.type, "value": found.identifier.value},
             "challenges": [_describe_challenge(call, name, found, kind) for kind in kinds],
             **({"wildcard": True} if found.is_wildcard else {}),
@@ -62,35 +62,35 @@ async def read_authorization(call: Call) -> Response:
     )
 
 
-async def _update_authorization(call: Call, name: str, before: Authorization, **changes: Any) -> Authorization:
+async def _update_authorization(call: ACMERequest, name: str, before: Authorization, **changes: Any) -> Authorization:
     after = msgspec.structs.replace(before, **changes)
     with call.engine.view.transaction() as tx:
         if AUTHORIZATIONS.get(tx, name) != before:
-            raise Problem("malformed", "the authorization has changed meanwhile")
+            raise ACMEProblem("malformed", "the authorization has changed meanwhile")
         AUTHORIZATIONS.put(tx, name, before, after)
     await tx.commit()
     return after
 
 
-async def answer_challenge(call: Call) -> Response:
+async def handle_challenge(call: ACMERequest) -> Response:
     """Validate a challenge that the client reports as ready, and respond with the result.
 
     If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
     (name, found), kind = _load_authorization(call), call.request.fields["challenge_type"]
-    if kind not in kinds_of(found):
-        raise Problem("notFound", "the authorization has no such challenge")
+    if kind not in list_challenge_types(found):
+        raise ACMEProblem("notFound", "the authorization has no such challenge")
     if found.status == "pending":
-        proof = Proof(found.token, f"{found.token}.{call.key.thumbprint()}")
+        proof = ChallengeProof(found.token, f"{found.token}.{call.key.thumbprint()}")
         changes: dict[str, Any] = {"status": "valid", "tried": kind}
         try:
-            await validate(kind, found.identifier, proof, call.config, call.request.remote_address)
+            await validate_challenge(kind, found.identifier, proof, call.config, call.request.remote_address)
             changes["validated"] = call.engine.now()
-        except Problem as problem:
+        except ACMEProblem as problem:
             if problem.kind == "rateLimited":
                 raise
-            changes |= {"status": "invalid", "error": problem.document()}
+            changes |= {"status": "invalid", "error": problem.to_document()}
         found = await _update_authorization(call, name, found, **changes)
-    response = answer(call, _describe_challenge(call, name, found, kind))
+    response = build_json_response(call, _describe_challenge(call, name, found, kind))
     response.headers["Link"] += f', <{call.base}/authorization/{name}>;rel="up"'
     return response

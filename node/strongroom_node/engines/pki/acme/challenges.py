@@ -14,25 +14,25 @@ import httptools
 from cryptography import x509
 from cryptography.hazmat import asn1
 
-from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
-from strongroom_node.engines.pki.x509.name_syntax import read_address
+from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
 from strongroom_node.sdk.certificates import UNREADABLE, ensure_parsed
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.loading import load
 
-TRIES: Final = 2
-PAUSE_SECONDS: Final = 5.0
+ATTEMPTS_MAX: Final = 2
+RETRY_DELAY_SECONDS: Final = 5.0
 """Delay between attempts: a web server may need time to serve a new file, and a name server a new record."""
-TRY_SECONDS_MAX: Final = 5.0
+ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 REDIRECTS_MAX: Final = 5
 ADDRESSES_MAX: Final = 32
 """Addresses of one name that are compared with the configured ranges; the name's owner chooses how many it has."""
 BODY_BYTES_MAX: Final = 512
 _HEAD_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
-VALIDATIONS_OF_ADDRESS_MAX: Final = 4
+VALIDATIONS_PER_ADDRESS_MAX: Final = 4
 """Concurrent validations, in total and per client address. A host that an untrusted client names may hang."""
 
 HTTP_PORT: Final = 80
@@ -43,27 +43,29 @@ _PROOF: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 _running: Final[Counter[str]] = Counter()
 
 
-class Proof(NamedTuple):
+class ChallengeProof(NamedTuple):
     """The token of a challenge and its key authorization: the token plus the account key's thumbprint."""
 
     token: str
     authorization: str
 
 
-async def validate(kind: str, identifier: Identifier, proof: Proof, config: Config, client: str) -> None:
+async def validate_challenge(
+    kind: str, identifier: Identifier, proof: ChallengeProof, config: Config, client: str
+) -> None:
     """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
-    if _running.total() >= VALIDATIONS_MAX or _running[client] >= VALIDATIONS_OF_ADDRESS_MAX:
-        raise Problem("rateLimited", "too many validations are under way; try again later")
+    if _running.total() >= VALIDATIONS_MAX or _running[client] >= VALIDATIONS_PER_ADDRESS_MAX:
+        raise ACMEProblem("rateLimited", "too many validations are under way; try again later")
     _running[client] += 1
     try:
-        for number in range(TRIES):
+        for number in range(ATTEMPTS_MAX):
             try:
-                async with asyncio.timeout(TRY_SECONDS_MAX):
-                    await _WAYS[kind](identifier.value, proof, config)
-            except (Problem, TimeoutError, OSError, ssl.SSLError) as error:
-                if number == TRIES - 1:
+                async with asyncio.timeout(ATTEMPT_TIMEOUT_SECONDS):
+                    await _VALIDATORS[kind](identifier.value, proof, config)
+            except (ACMEProblem, TimeoutError, OSError, ssl.SSLError) as error:
+                if number == ATTEMPTS_MAX - 1:
                     raise _convert_to_problem(error, identifier.value) from None
-                await asyncio.sleep(PAUSE_SECONDS)
+                await asyncio.sleep(RETRY_DELAY_SECONDS)
             else:
                 return
     finally:
@@ -72,33 +74,33 @@ async def validate(kind: str, identifier: Identifier, proof: Proof, config: Conf
             del _running[client]
 
 
-def _convert_to_problem(error: Exception, name: str) -> Problem:
-    if isinstance(error, Problem):
+def _convert_to_problem(error: Exception, name: str) -> ACMEProblem:
+    if isinstance(error, ACMEProblem):
         return error
     if isinstance(error, ssl.SSLError):
-        return Problem("tls", f"{name} does not speak TLS as the challenge wants it")
+        return ACMEProblem("tls", f"{name} does not speak TLS as the challenge wants it")
     if isinstance(error, TimeoutError):
-        return Problem("connection", f"{name} did not answer in {TRY_SECONDS_MAX:.0f} seconds")
-    return Problem("connection", f"cannot connect to {name}")
+        return ACMEProblem("connection", f"{name} did not answer in {ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
+    return ACMEProblem("connection", f"cannot connect to {name}")
 
 
 # --- name resolution and connections
 
 
-async def addresses_of(name: str, config: Config) -> list[str]:
-    """Return the IP addresses of a name that validation may connect to. Raise Problem if there are none."""
-    if read_address(name) is not None:
+async def resolve_allowed_addresses(name: str, config: Config) -> list[str]:
+    """Return the IP addresses of a name that validation may connect to. Raise ACMEProblem if there are none."""
+    if parse_ip_address(name) is not None:
         found: Sequence[str] = [name]
     elif config.dns_resolver:
         found = [*await _query_dns(name, "A", config), *await _query_dns(name, "AAAA", config)]
     else:
         found = await _resolve_with_system(name)
     if not found:
-        raise Problem("dns", f"{name} has no address")
+        raise ACMEProblem("dns", f"{name} has no address")
     ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
     allowed = [address for address in list(dict.fromkeys(found))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
     if not allowed:
-        raise Problem(
+        raise ACMEProblem(
             "connection",
             f"{name} has no address that validation may connect to; see validation_cidrs, "
             "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges in config/acme",
@@ -127,7 +129,7 @@ async def _resolve_with_system(name: str) -> list[str]:
 
 
 async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
-    """Query DNS records of one type and return them as strings. Raise Problem if the query fails."""
+    """Query DNS records of one type and return them as strings. Raise ACMEProblem if the query fails."""
     await load("dns.asyncresolver")
     import dns.asyncresolver  # noqa: PLC0415  -- preloaded above; needed only for validation
     import dns.exception  # noqa: PLC0415
@@ -137,11 +139,11 @@ async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
         if config.dns_resolver:
             host, _, port = config.dns_resolver.rpartition(":")
             resolver.nameservers, resolver.port = [host.strip("[]")], int(port)
-        found = await resolver.resolve(f"{name}.", kind, raise_on_no_answer=False, lifetime=TRY_SECONDS_MAX)
+        found = await resolver.resolve(f"{name}.", kind, raise_on_no_answer=False, lifetime=ATTEMPT_TIMEOUT_SECONDS)
     except dns.resolver.NXDOMAIN:
         return []
     except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
-        raise Problem("dns", f"the name server did not answer for {name}") from None
+        raise ACMEProblem("dns", f"the name server did not answer for {name}") from None
     if kind == "TXT":
         return [b"".join(record.strings).decode(errors="replace") for record in found]
     return [record.address for record in found]
@@ -152,7 +154,7 @@ async def _connect_to_host(
     name: str, port: int, config: Config, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     """Connect to a checked IP address. The name is not resolved again, which prevents DNS rebinding."""
-    address = (await addresses_of(name, config))[0]
+    address = (await resolve_allowed_addresses(name, config))[0]
     server_name = name if tls is not None else None
     reader, writer = await asyncio.open_connection(
         address, port, ssl=tls, server_hostname=server_name, limit=_HEAD_BYTES_MAX
@@ -174,7 +176,7 @@ def _create_unverified_context(protocols: Sequence[str] = ()) -> ssl.SSLContext:
 # --- challenge types
 
 
-class _Answer:
+class _HTTPResponse:
     """The parts of an HTTP response that validation needs."""
 
     def __init__(self) -> None:
@@ -193,7 +195,7 @@ class _Answer:
         self.is_complete = True
 
 
-async def _validate_http_01(name: str, proof: Proof, config: Config) -> None:
+async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that the web server returns the key authorization at the challenge URL."""
     url = f"http://{f'[{name}]' if ':' in name else name}/.well-known/acme-challenge/{proof.token}"
     for _ in range(REDIRECTS_MAX + 1):
@@ -202,14 +204,14 @@ async def _validate_http_01(name: str, proof: Proof, config: Config) -> None:
             url = urljoin(url, answer.location)
             continue
         if status != 200 or answer.body.strip() != proof.authorization.encode():
-            raise Problem(
+            raise ACMEProblem(
                 "incorrectResponse", f"{name} answers with status {status}, and not with the challenge's text"
             )
         return
-    raise Problem("connection", f"{name} redirects more than {REDIRECTS_MAX} times")
+    raise ACMEProblem("connection", f"{name} redirects more than {REDIRECTS_MAX} times")
 
 
-async def _fetch_url(url: str, config: Config) -> tuple[int, _Answer]:
+async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
         parts = urlsplit(url)
@@ -219,13 +221,13 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _Answer]:
     except (KeyError, ValueError):
         is_usual, host, path, usual = False, "", b"", 0
     if not is_usual or not host or parts.username is not None or b" " in path:
-        raise Problem("connection", "a redirect leads to another port, or is no URL of HTTP")
+        raise ACMEProblem("connection", "a redirect leads to another port, or is no URL of HTTP")
     tls = _create_unverified_context() if parts.scheme == "https" else None
     async with _connect_to_host(host, usual, config, tls) as (reader, writer):
         shown = f"[{host}]" if ":" in host else host
         writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, shown.encode("idna")))
         writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")
-        answer = _Answer()
+        answer = _HTTPResponse()
         parser = httptools.HttpResponseParser(answer)
         size = 0
         try:
@@ -237,26 +239,26 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _Answer]:
                 parser.feed_data(piece)
             return parser.get_status_code(), answer
         except httptools.HttpParserError:
-            raise Problem("connection", f"{host} does not answer with HTTP") from None
+            raise ACMEProblem("connection", f"{host} does not answer with HTTP") from None
 
 
-async def _validate_dns_01(name: str, proof: Proof, config: Config) -> None:
+async def _validate_dns_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that a TXT record holds the digest of the key authorization."""
     wanted = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
     if wanted not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
-        raise Problem("incorrectResponse", f"_acme-challenge.{name} has no TXT record with the challenge's text")
+        raise ACMEProblem("incorrectResponse", f"_acme-challenge.{name} has no TXT record with the challenge's text")
 
 
-async def _validate_tls_alpn_01(name: str, proof: Proof, config: Config) -> None:
+async def _validate_tls_alpn_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that the certificate served for ALPN `acme-tls/1` holds the digest of the key authorization."""
     async with _connect_to_host(name, TLS_PORT, config, _create_unverified_context([_ALPN])) as (_, writer):
         session = writer.get_extra_info("ssl_object")
         shown, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()
     if protocol != _ALPN or not shown or not _is_challenge_certificate(shown, name, proof):
-        raise Problem("incorrectResponse", f"{name} shows no certificate with the challenge's text")
+        raise ACMEProblem("incorrectResponse", f"{name} shows no certificate with the challenge's text")
 
 
-def _is_challenge_certificate(der: bytes, name: str, proof: Proof) -> bool:
+def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> bool:
     try:
         extensions: Any = ensure_parsed(x509.load_der_x509_certificate(der)).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -268,4 +270,4 @@ def _is_challenge_certificate(der: bytes, name: str, proof: Proof) -> bool:
     return is_right and found.critical and [str(each.value).lower() for each in names] == [name.lower()]
 
 
-_WAYS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}
+_VALIDATORS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}

@@ -7,10 +7,17 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme import accounts, authorizations, management, orders, revocation
-from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, config_of
-from strongroom_node.engines.pki.acme.service import SECRET, VERBATIM, base_of, directory_of, new_nonce, signed
+from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, load_acme_config
+from strongroom_node.engines.pki.acme.service import (
+    SECRET,
+    VERBATIM,
+    build_directory_url,
+    get_directory_path,
+    new_nonce,
+    require_jws,
+)
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
-from strongroom_node.engines.pki.x509.name_syntax import written_address
+from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address
 from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
@@ -32,7 +39,7 @@ _RESOLVER: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 
 async def read_directory(engine: PKIEngine, request: Request) -> Response | None:
     """Return the directory object, which lists the URLs of the ACME resources."""
-    base = base_of(engine, directory_of(request))
+    base = build_directory_url(engine, get_directory_path(request))
     names = {
         "newNonce": "new-nonce",
         "newAccount": "new-account",
@@ -41,7 +48,7 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
         "keyChange": "key-change",
         "renewalInfo": "renewal-info",
     }
-    needs_binding = config_of(engine).eab_policy != "not-required"
+    needs_binding = load_acme_config(engine).eab_policy != "not-required"
     document: dict[str, Any] = {name: f"{base}/{path}" for name, path in names.items()}
     document["meta"] = {"externalAccountRequired": needs_binding}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(document)))
@@ -58,7 +65,7 @@ async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _build_nonce_response(engine: PKIEngine, request: Request, status: int) -> Response:
-    base = base_of(engine, directory_of(request))
+    base = build_directory_url(engine, get_directory_path(request))
     headers = {
         "Replay-Nonce": new_nonce(engine),
         "Cache-Control": "no-store",
@@ -76,7 +83,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the ACME configuration."""
-    return Response(data=_describe_config(config_of(engine)))
+    return Response(data=_describe_config(load_acme_config(engine)))
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
@@ -117,7 +124,7 @@ def _validate_config(engine: PKIEngine, config: Config) -> Config:
         raise BadRequest(f"default directory policy role {role} is not a valid ACME role: role does not exist")
     if config.dns_resolver and not _is_resolver(config.dns_resolver):
         raise BadRequest("dns_resolver is an address with a port, as 10.0.0.53:53")
-    if config.enabled and not engine.cluster().path:
+    if config.enabled and not engine.get_cluster_config().path:
         raise BadRequest("ACME feature requires local cluster 'path' field configuration to be set")
     for name in ("challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"):
         try:
@@ -129,7 +136,11 @@ def _validate_config(engine: PKIEngine, config: Config) -> Config:
 
 def _is_resolver(text: str) -> bool:
     host, _, port = text.rpartition(":")
-    return _RESOLVER.fullmatch(text) is not None and bool(written_address(host.strip("[]"))) and int(port) < 1 << 16
+    return (
+        _RESOLVER.fullmatch(text) is not None
+        and bool(canonicalize_ip_address(host.strip("[]")))
+        and int(port) < 1 << 16
+    )
 
 
 # --- paths
@@ -162,16 +173,16 @@ def _build_paths() -> Iterator[Path]:
         "new-order": orders.new_order,
         "orders": orders.list_orders,
         "order/{order_id}": orders.read_order,
-        "order/{order_id}/finalize": orders.finalize,
+        "order/{order_id}/finalize": orders.finalize_order,
         "order/{order_id}/cert": orders.read_certificate,
         "authorization/{auth_id}": authorizations.read_authorization,
-        "challenge/{auth_id}/{challenge_type}": authorizations.answer_challenge,
-        "account/{kid}": accounts.change_account,
-        "key-change": accounts.change_key,
+        "challenge/{auth_id}/{challenge_type}": authorizations.handle_challenge,
+        "account/{kid}": accounts.read_or_update_account,
+        "key-change": accounts.roll_over_key,
         "revoke-cert": revocation.revoke,
     }
-    handlers = {"new-account": signed(accounts.new_account, with_key=True)}
-    handlers |= {pattern: signed(each) for pattern, each in work.items()}
+    handlers = {"new-account": require_jws(accounts.new_account, with_key=True)}
+    handlers |= {pattern: require_jws(each) for pattern, each in work.items()}
     for prefix, fields in (
         ("acme/", {}),
         ("roles/{role}/acme/", role),
@@ -193,12 +204,12 @@ def _build_paths() -> Iterator[Path]:
                 where=Where.USUAL,
                 help="A request of ACME's clients.",
             )
-        yield Path(f"{prefix}new-eab", fields=fields, update=accounts.new_binding, help="Let an account in.")
+        yield Path(f"{prefix}new-eab", fields=fields, update=accounts.create_eab, help="Let an account in.")
 
 
 PATHS = (
     Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how ACME works."),
-    Path("eab", fields=PAGE_FIELDS, list=accounts.list_bindings, help="List external account bindings."),
+    Path("eab", fields=PAGE_FIELDS, list=accounts.list_eabs, help="List external account bindings."),
     Path("eab/{name}", delete=BINDINGS.delete, help="Remove an external account binding."),
     *management.PATHS,
     *_build_paths(),

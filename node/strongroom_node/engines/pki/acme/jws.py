@@ -8,7 +8,7 @@ from joserfc.errors import JoseError
 from joserfc.jwk import Key, OctKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
-from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
@@ -22,7 +22,7 @@ RSA_EXPONENT_BITS_MAX: Final = 32
 _REGISTRY: Final = JWSRegistry(algorithms=[*ALGORITHMS, "HS256"])
 
 
-class Signed(NamedTuple):
+class UnverifiedJWS(NamedTuple):
     """A parsed JWS whose signature has not been verified yet."""
 
     header: dict[str, Any]
@@ -30,77 +30,79 @@ class Signed(NamedTuple):
     signature: bytes
     signed: bytes
 
-    def data(self) -> dict[str, Any]:
-        """Return the payload as a JSON object, which is empty if there is no payload. Raises Problem."""
+    def decode_payload(self) -> dict[str, Any]:
+        """Return the payload as a JSON object, which is empty if there is no payload. Raises ACMEProblem."""
         return _parse_json_object(self.payload, "payload") if self.payload else {}
 
 
-def read_signed(fields: dict[str, Any]) -> Signed:
-    """Parse a JWS in flattened JSON serialization. Raises Problem."""
+def parse_jws(fields: dict[str, Any]) -> UnverifiedJWS:
+    """Parse a JWS in flattened JSON serialization. Raises ACMEProblem."""
     for name in ("protected", "payload", "signature"):
         if not isinstance(fields.get(name), str) or (name != "payload" and not fields[name]):
-            raise Problem("malformed", f"missing required field '{name}': the request message was malformed")
+            raise ACMEProblem("malformed", f"missing required field '{name}': the request message was malformed")
     try:
         header, payload, signature = (decode_base64url(fields[name]) for name in ("protected", "payload", "signature"))
     except Base64Invalid:
-        raise Problem("malformed", "the request has a part that is no base64url") from None
+        raise ACMEProblem("malformed", "the request has a part that is no base64url") from None
     signed = f"{fields['protected']}.{fields['payload']}".encode()
-    return Signed(_parse_json_object(header, "protected"), payload, signature, signed)
+    return UnverifiedJWS(_parse_json_object(header, "protected"), payload, signature, signed)
 
 
 def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
     try:
         return msgspec.json.decode(raw, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        raise Problem("malformed", f"{name} is no JSON object") from None
+        raise ACMEProblem("malformed", f"{name} is no JSON object") from None
 
 
-def read_key(document: object) -> Key:
-    """Parse and validate an account's public JWK. Raises Problem."""
+def parse_jwk(document: object) -> Key:
+    """Parse and validate an account's public JWK. Raises ACMEProblem."""
     if not isinstance(document, dict) or len(msgspec.json.encode(document)) > KEY_BYTES_MAX:
-        raise Problem("badPublicKey", "jwk is no key, or a very large one")
+        raise ACMEProblem("badPublicKey", "jwk is no key, or a very large one")
     kind = document.get("kty")
     if not isinstance(kind, str) or kind not in {"EC", "OKP", "RSA"} or "d" in document:
-        raise Problem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
+        raise ACMEProblem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
     if kind == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
-        raise Problem("badPublicKey", "an RSA key has 2048 to 8192 bits")
+        raise ACMEProblem("badPublicKey", "an RSA key has 2048 to 8192 bits")
     try:
         known = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
         key = import_key(known)
         key.thumbprint()
     except (JoseError, ValueError, TypeError, KeyError, AttributeError):
-        raise Problem("badPublicKey", "jwk cannot be read") from None
+        raise ACMEProblem("badPublicKey", "jwk cannot be read") from None
     if isinstance(key, RSAKey) and key.public_key.public_numbers().e.bit_length() > RSA_EXPONENT_BITS_MAX:
-        raise Problem("badPublicKey", f"the exponent of an RSA key has at most {RSA_EXPONENT_BITS_MAX} bits")
+        raise ACMEProblem("badPublicKey", f"the exponent of an RSA key has at most {RSA_EXPONENT_BITS_MAX} bits")
     return key
 
 
-def check_signature(request: Signed, key: Key) -> None:
-    """Raise Problem unless the key signed the request."""
+def verify_signature(request: UnverifiedJWS, key: Key) -> None:
+    """Raise ACMEProblem unless the key signed the request."""
     algorithm = request.header.get("alg")
     if algorithm not in ALGORITHMS:
-        raise Problem("badSignatureAlgorithm", f"alg must be one of {', '.join(ALGORITHMS)}")
+        raise ACMEProblem("badSignatureAlgorithm", f"alg must be one of {', '.join(ALGORITHMS)}")
     if not _is_signed(request, str(algorithm), key):
-        raise Problem("malformed", "the signature is not of this key")
+        raise ACMEProblem("malformed", "the signature is not of this key")
 
 
-def _is_signed(request: Signed, algorithm: str, key: Key) -> bool:
+def _is_signed(request: UnverifiedJWS, algorithm: str, key: Key) -> bool:
     try:
         return _REGISTRY.get_alg(algorithm).verify(request.signed, request.signature, key)
     except (JoseError, ValueError, TypeError, AttributeError):  # the key type does not match the algorithm
         return False
 
 
-def check_binding(document: object, secret: bytes, key: Key, url: str) -> None:
-    """Raise Problem unless an external account binding is valid for this account key (RFC 8555, section 7.3.4)."""
+def verify_eab(document: object, secret: bytes, key: Key, url: str) -> None:
+    """Raise ACMEProblem unless an external account binding is valid for this account key (RFC 8555, section 7.3.4)."""
     if not isinstance(document, dict):
-        raise Problem("malformed", "externalAccountBinding is no object")
-    binding = read_signed(document)
+        raise ACMEProblem("malformed", "externalAccountBinding is no object")
+    binding = parse_jws(document)
     is_right = (
         binding.header.get("alg") == "HS256"
         and binding.header.get("url") == url
         and "nonce" not in binding.header
         and _is_signed(binding, "HS256", OctKey.import_key(secret))
     )
-    if not is_right or not hmac.compare_digest(read_key(binding.data()).thumbprint(), key.thumbprint()):
-        raise Problem("unauthorized", "the external account binding is not signed by its key, or not for this account")
+    if not is_right or not hmac.compare_digest(parse_jwk(binding.decode_payload()).thumbprint(), key.thumbprint()):
+        raise ACMEProblem(
+            "unauthorized", "the external account binding is not signed by its key, or not for this account"
+        )

@@ -6,11 +6,11 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme.orders import compute_status
-from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, Account, Order
+from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, ACMEAccount, Order
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.paths.revoke import find_stored
-from strongroom_node.engines.pki.x509.serials import serial_text
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.paths.revoke import find_stored_certificate
+from strongroom_node.engines.pki.x509.serials import format_serial
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path
@@ -19,7 +19,7 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-ORDERS_SHOWN_MAX: Final = 1000
+ORDERS_LISTED_MAX: Final = 1000
 """Orders in one response. A busy account has tens of thousands, because they are stored for a week."""
 _STATUSES: Final = ("valid", "revoked")
 
@@ -33,15 +33,15 @@ async def read_account(engine: PKIEngine, request: Request) -> Response | None:
     """Return an account with its orders."""
     key_id = request.fields["keyid"]
     data = _describe_account(key_id, _load_account(engine.view, key_id))
-    order_ids = engine.view.list_page(f"{ORDERS.folder}{key_id}/", limit=ORDERS_SHOWN_MAX + 1)
+    order_ids = engine.view.list_page(f"{ORDERS.folder}{key_id}/", limit=ORDERS_LISTED_MAX + 1)
     orders = []
-    for order_id in order_ids[:ORDERS_SHOWN_MAX]:
+    for order_id in order_ids[:ORDERS_LISTED_MAX]:
         if (order := ORDERS.get(engine.view, f"{key_id}/{order_id}")) is not None:
             orders.append(_describe_order(engine, order_id, order))
         await asyncio.sleep(0)  # an order has up to 100 authorizations to read
     response = Response(data={**data, "orders": orders})
-    if len(order_ids) > ORDERS_SHOWN_MAX:
-        response.warn(f"The account has more than {ORDERS_SHOWN_MAX} orders; only that many are shown.")
+    if len(order_ids) > ORDERS_LISTED_MAX:
+        response.warn(f"The account has more than {ORDERS_LISTED_MAX} orders; only that many are shown.")
     return response
 
 
@@ -61,35 +61,35 @@ async def write_account(engine: PKIEngine, request: Request) -> Response | None:
     return Response(data=_describe_account(key_id, account))
 
 
-def _load_account(store: StorageView | Transaction, key_id: str) -> Account:
+def _load_account(store: StorageView | Transaction, key_id: str) -> ACMEAccount:
     account = ACCOUNTS.get(store, key_id) if key_id.isalnum() and key_id.isascii() else None
     if account is None:
         raise NotFound(f"ACME key id {key_id[:64]} did not exist")
     return account
 
 
-def _describe_account(key_id: str, account: Account) -> dict[str, Any]:
+def _describe_account(key_id: str, account: ACMEAccount) -> dict[str, Any]:
     directory = f"{account.directory}/"
     return {
         "key_id": key_id,
         "status": account.status,
         "contacts": list(account.contact),
         "directory": directory,
-        "created_time": shown_moment(account.created),
-        "revoked_time": shown_moment(account.revoked) if account.revoked else "",
+        "created_time": format_timestamp(account.created),
+        "revoked_time": format_timestamp(account.revoked) if account.revoked else "",
         "eab": {"eab_id": account.binding, "directory": directory, "key_type": "hs"} if account.binding else {},
     }
 
 
 def _describe_order(engine: PKIEngine, order_id: str, order: Order) -> dict[str, Any]:
-    stored = find_stored(engine, int(order.serial, 16)) if order.serial else None
+    stored = find_stored_certificate(engine, int(order.serial, 16)) if order.serial else None
     return {
         "order_id": order_id,
         "status": compute_status(engine, order),
         "identifiers": [identifier.value for identifier in order.identifiers],
-        "order_expiry": shown_moment(order.expires),
-        "cert_serial_number": serial_text(int(order.serial, 16)) if order.serial else "",
-        "cert_expiry": "" if stored is None else shown_moment(int(stored[0].not_valid_after_utc.timestamp())),
+        "order_expiry": format_timestamp(order.expires),
+        "cert_serial_number": format_serial(int(order.serial, 16)) if order.serial else "",
+        "cert_expiry": "" if stored is None else format_timestamp(int(stored[0].not_valid_after_utc.timestamp())),
     }
 
 

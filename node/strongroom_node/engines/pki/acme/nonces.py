@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.crypto.entropy import random_bytes
 
-SECONDS_MAX: Final = 3600
+NONCE_TTL_SECONDS: Final = 3600
 """How long a nonce is valid. A used nonce is remembered for twice as long, to allow for clock skew."""
 
 _TIME_BYTES: Final = 5
@@ -15,13 +15,13 @@ _MAC_BYTES: Final = 16
 _BODY_BYTES: Final = _TIME_BYTES + _RANDOM_BYTES
 
 
-def make_nonce(key: bytes, now: int) -> str:
+def generate_nonce(key: bytes, now: int) -> str:
     """Generate a nonce."""
     body = now.to_bytes(_TIME_BYTES) + random_bytes(_RANDOM_BYTES)
     return encode_base64url(body + _compute_mac(key, body))
 
 
-def made_at(key: bytes, nonce: str, now: int) -> int | None:
+def verify_nonce(key: bytes, nonce: str, now: int) -> int | None:
     """Return when a nonce was issued, or None if it is invalid or expired."""
     try:
         raw = decode_base64url(nonce)
@@ -33,7 +33,7 @@ def made_at(key: bytes, nonce: str, now: int) -> int | None:
     if encode_base64url(raw) != nonce:  # a non-canonical encoding would bypass replay detection
         return None
     made = int.from_bytes(body[:_TIME_BYTES])
-    return made if now - SECONDS_MAX <= made <= now + SECONDS_MAX else None
+    return made if now - NONCE_TTL_SECONDS <= made <= now + NONCE_TTL_SECONDS else None
 
 
 def _compute_mac(key: bytes, body: bytes) -> bytes:

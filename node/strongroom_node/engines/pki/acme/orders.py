@@ -6,34 +6,44 @@ import msgspec
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki import records as pki_records
-from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS, select_order_quota
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     AUTHORIZATIONS,
-    OPEN,
+    OPEN_ORDERS,
     ORDERS,
-    UNUSED_SECONDS,
+    UNUSED_ACCOUNT_TTL_SECONDS,
     Authorization,
     Identifier,
     Order,
-    keep,
-    note_done,
-    note_open,
-    remember_until,
+    cancel_deletion,
+    schedule_deletion,
+    track_open_order,
+    untrack_open_order,
 )
-from strongroom_node.engines.pki.acme.service import Call, answer, headers, role_of
-from strongroom_node.engines.pki.cert_request import alternative_names, load_csr
+from strongroom_node.engines.pki.acme.service import (
+    ACMERequest,
+    build_headers,
+    build_json_response,
+    resolve_directory_role,
+)
+from strongroom_node.engines.pki.cert_request import extract_csr_sans, load_csr
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
-from strongroom_node.engines.pki.formats import chain_of
-from strongroom_node.engines.pki.issuance import certify, evaluate_role, issuing_by
+from strongroom_node.engines.pki.formats import format_chain
+from strongroom_node.engines.pki.issuance import evaluate_role, resolve_signing_issuer, sign_certificate
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import Allowed, Asked
+from strongroom_node.engines.pki.role_policy import ApprovedRequest, CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
-from strongroom_node.engines.pki.x509.keypair import public_der
-from strongroom_node.engines.pki.x509.name_syntax import is_host, written_address
-from strongroom_node.engines.pki.x509.serials import serial_key
-from strongroom_node.engines.pki.x509.validity import NOT_AFTER_BOUNDS, Wish, read_moment, shown_moment
+from strongroom_node.engines.pki.x509.keypair import encode_public_der
+from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_host
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.validity import (
+    NOT_AFTER_BOUNDS,
+    ValidityRequest,
+    format_timestamp,
+    parse_timestamp,
+)
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest
@@ -43,20 +53,20 @@ from strongroom_storage.crypto.entropy import random_base62, random_bytes
 IDENTIFIERS_MAX: Final = 100
 OPEN_ORDERS_MAX: Final = 300
 """Maximum open orders per account."""
-ORDER_SECONDS: Final = 24 * 3600
-KEPT_SECONDS: Final = 7 * 24 * 3600
+ORDER_TTL_SECONDS: Final = 24 * 3600
+ORDER_RETENTION_SECONDS: Final = 7 * 24 * 3600
 """How long a finalized order is retained beyond its expiry."""
 ID_CHARACTERS: Final = 20
 REQUESTER: Final = "acme:"
 """Prefix of the account ID in the `requester` field of a stored certificate."""
 
 
-async def new_order(call: Call) -> Response:
+async def new_order(call: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
     identifiers = _parse_identifiers(call.data)
     wish = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
-    await _evaluate_order(call, identifiers, Wish(0, *wish), Asked())
-    expires = call.engine.now() + ORDER_SECONDS
+    await _evaluate_order(call, identifiers, ValidityRequest(0, *wish), CertificateRequest())
+    expires = call.engine.now() + ORDER_TTL_SECONDS
     names = [random_base62(ID_CHARACTERS) for _ in identifiers]
     quota = "" if call.account is None else select_order_quota(call.account)
     order = Order(
@@ -69,15 +79,15 @@ async def new_order(call: Call) -> Response:
     )
     order_id = random_base62(ID_CHARACTERS)
     with call.engine.view.transaction() as tx:
-        if len(tx.list_page(f"{OPEN}{call.account_id}/", limit=OPEN_ORDERS_MAX)) == OPEN_ORDERS_MAX:
-            raise Problem(
+        if len(tx.list_page(f"{OPEN_ORDERS}{call.account_id}/", limit=OPEN_ORDERS_MAX)) == OPEN_ORDERS_MAX:
+            raise ACMEProblem(
                 "rateLimited", f"the account has {OPEN_ORDERS_MAX} open orders already; old ones end by themselves"
             )
         if quota:
             QUOTAS[quota].acquire(tx, len(names), expires, call.engine.now())
         ORDERS.put(tx, f"{call.account_id}/{order_id}", None, order)
-        remember_until(tx, f"order/{call.account_id}/{order_id}", expires)
-        note_open(tx, f"{call.account_id}/{order_id}", expires)
+        schedule_deletion(tx, f"order/{call.account_id}/{order_id}", expires)
+        track_open_order(tx, f"{call.account_id}/{order_id}", expires)
         for name, identifier in zip(names, identifiers, strict=True):
             authorization = Authorization(
                 account=call.account_id,
@@ -87,48 +97,52 @@ async def new_order(call: Call) -> Response:
                 is_wildcard=identifier.value.startswith("*."),
             )
             AUTHORIZATIONS.put(tx, name, None, authorization)
-            remember_until(tx, f"authorization/{name}", expires)
+            schedule_deletion(tx, f"authorization/{name}", expires)
     await tx.commit()
-    return answer(call, _describe_order(call, order_id, order), 201, f"{call.base}/order/{order_id}")
+    return build_json_response(call, _describe_order(call, order_id, order), 201, f"{call.base}/order/{order_id}")
 
 
 def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     given = data.get("identifiers")
     if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
-        raise Problem("malformed", f"an order has 1 to {IDENTIFIERS_MAX} identifiers")
+        raise ACMEProblem("malformed", f"an order has 1 to {IDENTIFIERS_MAX} identifiers")
     found = []
     for each in given:
         kind, value = (each.get("type"), each.get("value")) if isinstance(each, dict) else (None, None)
         if not isinstance(kind, str) or kind not in {"dns", "ip"}:
-            raise Problem("unsupportedIdentifier", "identifiers are of type dns or ip")
-        address = written_address(value) if isinstance(value, str) else ""
+            raise ACMEProblem("unsupportedIdentifier", "identifiers are of type dns or ip")
+        address = canonicalize_ip_address(value) if isinstance(value, str) else ""
         if not isinstance(value, str) or not (address if kind == "ip" else is_host(value) and not address):
-            raise Problem("rejectedIdentifier", f"an identifier is no {'address' if kind == 'ip' else 'host name'}")
+            raise ACMEProblem("rejectedIdentifier", f"an identifier is no {'address' if kind == 'ip' else 'host name'}")
         found.append(Identifier(str(kind), address if kind == "ip" else value.lower()))
     return tuple(dict.fromkeys(found))
 
 
 async def _evaluate_order(
-    call: Call, identifiers: tuple[Identifier, ...], wish: Wish, asked: Asked, problem: str = "rejectedIdentifier"
-) -> Allowed:
+    call: ACMERequest,
+    identifiers: tuple[Identifier, ...],
+    wish: ValidityRequest,
+    asked: CertificateRequest,
+    problem: str = "rejectedIdentifier",
+) -> ApprovedRequest:
     """Check an order against the directory's role. Raises a Problem of the given type."""
-    _, role, issuer = role_of(call.request, call.engine, call.config)
+    _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
     names = tuple(each.value for each in identifiers if each.type == "dns")
     addresses = tuple(each.value for each in identifiers if each.type == "ip")
-    asked = Asked(
+    asked = CertificateRequest(
         common_name=asked.common_name, key=asked.key, names=names, addresses=addresses, times=wish, source="CSR"
     )
-    limits = call.engine.limits(call.engine.issuer(call.engine.find_issuer(issuer)))
+    limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
     role = _bound_validity(role, wish, limits.ttl_default, call)
     if limits.behavior == "err":
         limits = msgspec.structs.replace(limits, behavior="truncate")  # ACME clients cannot request a shorter TTL
     found = await evaluate_role(call.engine, role, asked, "", limits, call.engine.now())
-    if not isinstance(found, Allowed):
-        raise Problem(problem, f"{found[0].text} ({found[0].rule})")
+    if not isinstance(found, ApprovedRequest):
+        raise ACMEProblem(problem, f"{found[0].text} ({found[0].rule})")
     return found
 
 
-def _bound_validity(role: Role, wish: Wish, default_ttl: int, call: Call) -> Role:
+def _bound_validity(role: Role, wish: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
     """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdates by a day."""
     changes: dict[str, Any] = {}
     now = call.engine.now()
@@ -141,19 +155,19 @@ def _bound_validity(role: Role, wish: Wish, default_ttl: int, call: Call) -> Rol
             role.not_after_bound, now + min(role.ttl or default_ttl, role.max_ttl)
         )
     if wish.not_before and role.not_before_bound == "permit":
-        changes |= {"not_before_bound": "duration", "not_before_duration": ORDER_SECONDS}
+        changes |= {"not_before_bound": "duration", "not_before_duration": ORDER_TTL_SECONDS}
     return msgspec.structs.replace(role, **changes)
 
 
 def _choose_earlier_time(moment: str, other: int) -> str:
     """Return the earlier of a role's RFC 3339 timestamp and a Unix time, in RFC 3339."""
-    return shown_moment(min(read_moment(moment, "not_after"), other))
+    return format_timestamp(min(parse_timestamp(moment, "not_after"), other))
 
 
-def _describe_order(call: Call, name: str, order: Order) -> dict[str, Any]:
+def _describe_order(call: ACMERequest, name: str, order: Order) -> dict[str, Any]:
     document: dict[str, Any] = {
         "status": compute_status(call.engine, order),
-        "expires": shown_moment(order.expires),
+        "expires": format_timestamp(order.expires),
         "identifiers": [{"type": each.type, "value": each.value} for each in order.identifiers],
         "authorizations": [f"{call.base}/authorization/{each}" for each in order.authorizations],
         "finalize": f"{call.base}/order/{name}/finalize",
@@ -176,93 +190,95 @@ def compute_status(engine: PKIEngine, order: Order) -> str:
     return "ready" if statuses == {"valid"} else "pending"
 
 
-def _load_order(call: Call) -> tuple[str, Order]:
+def _load_order(call: ACMERequest) -> tuple[str, Order]:
     name = call.request.fields["order_id"]
     order = ORDERS.get(call.engine.view, f"{call.account_id}/{name}") if name.isalnum() and name.isascii() else None
     if order is None:
-        raise Problem("notFound", "the account has no such order")
+        raise ACMEProblem("notFound", "the account has no such order")
     return name, order
 
 
-async def read_order(call: Call) -> Response:
+async def read_order(call: ACMERequest) -> Response:
     """Return an order with its current status."""
-    return answer(call, _describe_order(call, *_load_order(call)))
+    return build_json_response(call, _describe_order(call, *_load_order(call)))
 
 
-async def list_orders(call: Call) -> Response:
+async def list_orders(call: ACMERequest) -> Response:
     """List the URLs of the account's orders."""
     names = call.engine.view.list_page(f"{ORDERS.folder}{call.account_id}/", limit=OPEN_ORDERS_MAX)
-    return answer(call, {"orders": [f"{call.base}/order/{name}" for name in names]})
+    return build_json_response(call, {"orders": [f"{call.base}/order/{name}" for name in names]})
 
 
-async def finalize(call: Call) -> Response:
+async def finalize_order(call: ACMERequest) -> Response:
     """Issue the certificate for an order whose authorizations are all valid."""
     name, order = _load_order(call)
     if compute_status(call.engine, order) != "ready":
-        raise Problem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
-    wish = Wish(0, order.not_before, order.not_after)
+        raise ACMEProblem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
+    wish = ValidityRequest(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
-    await _evaluate_order(call, order.identifiers, wish, Asked())
+    await _evaluate_order(call, order.identifiers, wish, CertificateRequest())
     csr = await _read_csr(call, order)
-    asked = Asked(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
+    asked = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
     allowed = await _evaluate_order(call, order.identifiers, wish, asked, "badCSR")
-    role_name, role, reference = role_of(call.request, call.engine, call.config)
-    by, names = issuing_by(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
-    made, store = await call.engine.follow(by.signer.private, certify(by, role, allowed, csr.key, names))
-    done = msgspec.structs.replace(order, serial=serial_key(made.serial))
+    role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
+    by, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
+    made, store = await call.engine.run_steps(by.signer.private, sign_certificate(by, role, allowed, csr.key, names))
+    done = msgspec.structs.replace(order, serial=format_serial_key(made.serial))
     key = f"{call.account_id}/{name}"
     with call.engine.view.transaction() as tx:
         account = ACCOUNTS.get(tx, call.account_id)
         if ORDERS.get(tx, key) != order or account is None or store is None:
-            raise Problem("orderNotReady", "the order was finalized by another request")
+            raise ACMEProblem("orderNotReady", "the order was finalized by another request")
         store(tx)
         ORDERS.put(tx, key, order, done)
-        note_done(tx, key, order.expires)
-        keep(tx, f"order/{key}", order.expires)
-        remember_until(tx, f"order/{key}", order.expires + KEPT_SECONDS)
-        keep(tx, f"account/{call.account_id}", account.created + UNUSED_SECONDS)
+        untrack_open_order(tx, key, order.expires)
+        cancel_deletion(tx, f"order/{key}", order.expires)
+        schedule_deletion(tx, f"order/{key}", order.expires + ORDER_RETENTION_SECONDS)
+        cancel_deletion(tx, f"account/{call.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         if order.quota:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
         if not account.binding and not account.until:
-            QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_SECONDS)
+            QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         until = max(account.until, made.ends)
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, until=until))
     await tx.commit()
-    return answer(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
+    return build_json_response(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
 
 
-async def _read_csr(call: Call, order: Order) -> CSR:
-    """Parse the CSR, which must contain exactly the order's identifiers. Raises Problem."""
+async def _read_csr(call: ACMERequest, order: Order) -> CSR:
+    """Parse the CSR, which must contain exactly the order's identifiers. Raises ACMEProblem."""
     try:
         text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
-        raise Problem("badCSR", "csr is no base64url") from None
+        raise ACMEProblem("badCSR", "csr is no base64url") from None
     try:
         csr = await load_csr(call.engine, text)
-        found = alternative_names(csr)
+        found = extract_csr_sans(csr)
     except BadRequest as error:
-        raise Problem("badCSR", "; ".join(error.messages)) from None
+        raise ACMEProblem("badCSR", "; ".join(error.messages)) from None
     common = csr.subject.get_all(NameOID.COMMON_NAME)
-    asked = {written_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
+    asked = {canonicalize_ip_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
     if asked != {each.value for each in order.identifiers} or found.uris or found.others or found.unsupported:
-        raise Problem("badCSR", "the CSR has other names than the order")
-    if call.account is not None and csr.key == public_der(_get_account_key(call)):
-        raise Problem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
+        raise ACMEProblem("badCSR", "the CSR has other names than the order")
+    if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
+        raise ACMEProblem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
     return csr
 
 
-def _get_account_key(call: Call) -> Any:
+def _get_account_key(call: ACMERequest) -> Any:
     return call.key.get_op_key("verify")
 
 
-async def read_certificate(call: Call) -> Response:
+async def read_certificate(call: ACMERequest) -> Response:
     """Return the certificate and its chain in PEM. The root is included, because certbot rejects an empty chain."""
     _, order = _load_order(call)
     packed = call.engine.view.get(CERTIFICATES + order.serial) if order.serial else None
     if packed is None:
-        raise Problem("notFound", "the order has no certificate")
+        raise ACMEProblem("notFound", "the order has no certificate")
     stored = pki_records.decode_certificate(packed)
-    known = stored.issuer in call.engine.issuers().names
-    above = chain_of(call.engine, call.engine.issuer(stored.issuer)) if known else []
+    known = stored.issuer in call.engine.get_issuer_directory().names
+    above = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if known else []
     text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *above]) + "\n"
-    return Response(raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=headers(call))
+    return Response(
+        raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=build_headers(call)
+    )

@@ -29,7 +29,7 @@ STATUS: Final = {
 }
 
 
-class Problem(Exception):
+class ACMEProblem(Exception):
     """An ACME error, with a type that clients match and a human-readable detail."""
 
     def __init__(self, kind: str, detail: str) -> None:
@@ -42,7 +42,7 @@ class Problem(Exception):
         """Return the HTTP status for this problem."""
         return STATUS[self.kind]
 
-    def document(self) -> dict[str, Any]:
+    def to_document(self) -> dict[str, Any]:
         """Return the problem document, for an error response or for a failed challenge object."""
         kind = "malformed" if self.kind == "notFound" else self.kind
         return {"type": _PREFIX + kind, "detail": self.detail, "status": self.status}

@@ -6,15 +6,15 @@ counters however many records there are. A bucket is deleted when all its record
 
 from typing import Final, NamedTuple
 
-from strongroom_node.engines.pki.acme.problems import Problem
-from strongroom_node.engines.pki.acme.records import FOLDER, Account, remember_until
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
+from strongroom_node.engines.pki.acme.records import PREFIX, ACMEAccount, schedule_deletion
 from strongroom_storage.transaction import Transaction
 
 _HOUR_SECONDS: Final = 3600
 _COUNTER_BYTES: Final = 4
 
 
-class Quota(NamedTuple):
+class ACMEQuota(NamedTuple):
     """A limit on the unexpired records of one kind."""
 
     name: str
@@ -23,24 +23,24 @@ class Quota(NamedTuple):
     description: str
 
     def acquire(self, tx: Transaction, count: int, expires: int, now: int) -> None:
-        """Count new records. Raises Problem if they would exceed the limit."""
-        folder = f"{FOLDER}quota/{self.name}/"
+        """Count new records. Raises ACMEProblem if they would exceed the limit."""
+        folder = f"{PREFIX}quota/{self.name}/"
         used = sum(_read_counter(tx, folder + bucket) for bucket in tx.list_page(folder, after=f"{now:010x}"))
         if used + count > self.limit:
-            raise Problem(
+            raise ACMEProblem(
                 "rateLimited",
                 f"this mount allows at most {self.limit} {self.description}; retry later, or use an external account "
                 "binding",
             )
         path, end = self._find_bucket(expires)
-        tx.put(FOLDER + path, (_read_counter(tx, FOLDER + path) + count).to_bytes(_COUNTER_BYTES))
-        remember_until(tx, path, end)
+        tx.put(PREFIX + path, (_read_counter(tx, PREFIX + path) + count).to_bytes(_COUNTER_BYTES))
+        schedule_deletion(tx, path, end)
 
     def release(self, tx: Transaction, count: int, expires: int) -> None:
         """Stop counting records before they expire. Those stored by an earlier release were never counted."""
         path, _ = self._find_bucket(expires)
-        if used := _read_counter(tx, FOLDER + path):
-            tx.put(FOLDER + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
+        if used := _read_counter(tx, PREFIX + path):
+            tx.put(PREFIX + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
 
     def _find_bucket(self, expires: int) -> tuple[str, int]:
         end = expires + -expires % self.bucket_seconds
@@ -57,15 +57,17 @@ _LATER_ORDERS: Final = "later-orders"
 QUOTAS: Final = {
     quota.name: quota
     for quota in (
-        Quota(NEW_ACCOUNTS, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"),
-        Quota(_FIRST_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of accounts without an EAB or a certificate"),
-        Quota(_LATER_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of established accounts without an EAB"),
+        ACMEQuota(NEW_ACCOUNTS, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"),
+        ACMEQuota(
+            _FIRST_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of accounts without an EAB or a certificate"
+        ),
+        ACMEQuota(_LATER_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of established accounts without an EAB"),
     )
 }
 """An account or an authorization takes about 1 KiB with its index entries, so all quotas together allow 50 MiB."""
 
 
-def select_order_quota(account: Account) -> str:
+def select_order_quota(account: ACMEAccount) -> str:
     """Return the name of the quota for an account's authorizations, or "" if the account has an EAB.
 
     Accounts that have had a certificate get a separate quota, so that new accounts cannot block their renewals.

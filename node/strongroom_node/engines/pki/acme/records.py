@@ -8,14 +8,14 @@ from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 
-FOLDER: Final = "acme/"
+PREFIX: Final = "acme/"
 DUE: Final = "acme/due/"
 """Index of scheduled deletions, ordered by time: `acme/due/<seconds, 10 hexadecimal digits>/<path below acme/>`."""
 OWNERS: Final = "acme/owner/"
 """Index of accounts by key: `acme/owner/<thumbprint>/<directory>`. Slashes in the directory become `:`."""
-OPEN: Final = "acme/open/"
+OPEN_ORDERS: Final = "acme/open/"
 """`acme/open/<account>/<order>`: orders that have no certificate yet."""
-UNUSED_SECONDS: Final = 30 * 24 * 3600
+UNUSED_ACCOUNT_TTL_SECONDS: Final = 30 * 24 * 3600
 """Retention of an account without an EAB that never obtained a certificate. Any client can create one."""
 DUE_MAX: Final = 1000
 """Records deleted per transaction."""
@@ -49,7 +49,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.max_ttl or MAX_TTL_DEFAULT_SECONDS
 
 
-class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An ACME account: a key registered at one directory. `key` is its JWK."""
 
     key: dict[str, str]
@@ -65,7 +65,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """When an operator revoked the account; 0 if it is not revoked."""
 
 
-class Binding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ExternalAccountBinding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An external account binding (EAB): a single-use secret, valid at one directory, that an operator issued."""
 
     secret: bytes
@@ -112,46 +112,46 @@ class Authorization(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 
 CONFIG: Final = Records("config/acme", Config)
-ACCOUNTS: Final = Records("acme/account/", Account)
-BINDINGS: Final = Records("acme/binding/", Binding)
+ACCOUNTS: Final = Records("acme/account/", ACMEAccount)
+BINDINGS: Final = Records("acme/binding/", ExternalAccountBinding)
 AUTHORIZATIONS: Final = Records("acme/authorization/", Authorization)
 ORDERS: Final = Records("acme/order/", Order)
 """Keyed by `<account>/<order>`."""
 
 
-def config_of(engine: PKIEngine) -> Config:
+def load_acme_config(engine: PKIEngine) -> Config:
     """Return the ACME configuration."""
     return CONFIG.get(engine.view) or Config()
 
 
-def note_open(tx: Transaction, order: str, expires: int) -> None:
+def track_open_order(tx: Transaction, order: str, expires: int) -> None:
     """Count an order, given as `<account>/<order>`, among the open ones of its account until it expires."""
-    tx.put(OPEN + order, b"")
-    remember_until(tx, f"open/{order}", expires)
+    tx.put(OPEN_ORDERS + order, b"")
+    schedule_deletion(tx, f"open/{order}", expires)
 
 
-def note_done(tx: Transaction, order: str, expires: int) -> None:
-    """Stop counting an order as open, undoing `note_open`."""
-    tx.delete(OPEN + order)
-    keep(tx, f"open/{order}", expires)
+def untrack_open_order(tx: Transaction, order: str, expires: int) -> None:
+    """Stop counting an order as open, undoing `track_open_order`."""
+    tx.delete(OPEN_ORDERS + order)
+    cancel_deletion(tx, f"open/{order}", expires)
 
 
-def owner_key(thumbprint: str, directory: str) -> str:
+def build_owner_key(thumbprint: str, directory: str) -> str:
     """Return the index key that maps a key thumbprint at a directory to its account."""
     return f"{OWNERS}{thumbprint}/{directory.replace('/', ':')}"
 
 
-def remember_until(tx: Transaction, path: str, expires: int) -> None:
+def schedule_deletion(tx: Transaction, path: str, expires: int) -> None:
     """Schedule a record for deletion at `expires`. `path` is relative to `acme/`."""
     tx.put(f"{DUE}{expires:010x}/{path}", b"")
 
 
-def keep(tx: Transaction, path: str, expires: int) -> None:
-    """Cancel a deletion that `remember_until` scheduled."""
+def cancel_deletion(tx: Transaction, path: str, expires: int) -> None:
+    """Cancel a deletion that `schedule_deletion` scheduled."""
     tx.delete(f"{DUE}{expires:010x}/{path}")
 
 
-def remove_ended(tx: Transaction, after: str, now: int, buffer: int, life: int) -> tuple[list[str], int]:
+def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, life: int) -> tuple[list[str], int]:
     """Delete one page of accounts whose last certificate expired more than `buffer` seconds ago.
 
     Returns the account IDs scanned and the number deleted. An unknown expiry is set to `life` seconds from now, the
@@ -165,22 +165,22 @@ def remove_ended(tx: Transaction, after: str, now: int, buffer: int, life: int) 
         if not account.until:
             ACCOUNTS.put(tx, name, account, msgspec.structs.replace(account, until=now + life))
         elif account.until + buffer < now:
-            tx.delete(owner_key(account.thumbprint, account.directory))
+            tx.delete(build_owner_key(account.thumbprint, account.directory))
             ACCOUNTS.put(tx, name, account, None)
             removed += 1
     return names, removed
 
 
-async def remove_due(engine: PKIEngine) -> None:
+async def delete_due_records(engine: PKIEngine) -> None:
     """Delete expired orders, authorizations and nonces, and unused accounts."""
     last, is_more = f"{engine.now():010x}", True
     while is_more:
         with engine.view.transaction() as tx:
             keys = [key for key in tx.walk(DUE.rstrip("/"), limit=DUE_MAX) if key < last]
             for key in keys:
-                path = FOLDER + key.partition("/")[2]
+                path = PREFIX + key.partition("/")[2]
                 if path.startswith(ACCOUNTS.folder) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.folder) :])):
-                    tx.delete(owner_key(account.thumbprint, account.directory))
+                    tx.delete(build_owner_key(account.thumbprint, account.directory))
                 tx.delete(DUE + key)
                 tx.delete(path)
         await tx.commit()

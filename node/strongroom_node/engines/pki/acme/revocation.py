@@ -6,16 +6,23 @@ import msgspec
 
 from strongroom_node.engines.pki import records as pki_records
 from strongroom_node.engines.pki.acme.orders import REQUESTER
-from strongroom_node.engines.pki.acme.problems import Problem
-from strongroom_node.engines.pki.acme.service import Call, answer, base_of, commit_nonce, directory_of, refusal
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
+from strongroom_node.engines.pki.acme.service import (
+    ACMERequest,
+    build_directory_url,
+    build_json_response,
+    build_problem_response,
+    commit_nonce,
+    get_directory_path,
+)
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
-from strongroom_node.engines.pki.paths.revoke import find_stored, revoke_certificate
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.paths.revoke import find_stored_certificate, revoke_certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
-from strongroom_node.engines.pki.x509.keypair import public_der
-from strongroom_node.engines.pki.x509.serials import serial_key
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.x509.keypair import encode_public_der
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
@@ -25,51 +32,51 @@ REASONS: Final = frozenset({0, 1, 3, 4, 5})
 """The reason codes that a subscriber may give (RFC 5280, section 5.3.1). CA compromise is not one of them."""
 
 
-async def revoke(call: Call) -> Response:
+async def revoke(call: ACMERequest) -> Response:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
     reason = call.data.get("reason", 0)
     if not isinstance(reason, int) or isinstance(reason, bool) or reason not in REASONS:
-        raise Problem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
+        raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
     try:
-        certificate = Certificate(decode_base64url(str(call.data.get("certificate", ""))))
+        certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
     except (*UNREADABLE, Base64Invalid):
-        raise Problem("malformed", "certificate cannot be read") from None
-    found = find_stored(call.engine, certificate.serial_number)
+        raise ACMEProblem("malformed", "certificate cannot be read") from None
+    found = find_stored_certificate(call.engine, certificate.serial_number)
     if found is None or found[0].der != certificate.der:
-        raise Problem("malformed", "the certificate is not of this server")
+        raise ACMEProblem("malformed", "the certificate is not of this server")
     if not _is_owner(call, certificate):
-        raise Problem("unauthorized", "the certificate was issued to another account, and this is not its key")
-    if call.engine.view.index_of(REVOKED + serial_key(certificate.serial_number)):
-        raise Problem("alreadyRevoked", "the certificate is revoked")
+        raise ACMEProblem("unauthorized", "the certificate was issued to another account, and this is not its key")
+    if call.engine.view.index_of(REVOKED + format_serial_key(certificate.serial_number)):
+        raise ACMEProblem("alreadyRevoked", "the certificate is revoked")
     if call.account is None:
         await commit_nonce(call)
     await revoke_certificate(call.engine, *found, reason)
-    return answer(call, {})
+    return build_json_response(call, {})
 
 
-def _is_owner(call: Call, certificate: Certificate) -> bool:
+def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
     if call.account is None:
         own: Any = call.key.get_op_key("verify")
         public: Any = certificate.public_key()
-        return public_der(own) == public_der(public)
-    packed = call.engine.view.get(CERTIFICATES + serial_key(certificate.serial_number)) or b""
+        return encode_public_der(own) == encode_public_der(public)
+    packed = call.engine.view.get(CERTIFICATES + format_serial_key(certificate.serial_number)) or b""
     return pki_records.decode_certificate(packed).requester == f"{REQUESTER}{call.account_id}"
 
 
 async def renewal_info(engine: PKIEngine, request: Request) -> Response:
     """Suggest a renewal window: in the last third of the validity period, or immediately if revoked."""
-    base_of(engine, directory_of(request))
+    build_directory_url(engine, get_directory_path(request))
     key_id, _, serial = request.fields["certificate"].partition(".")
     try:
-        found = find_stored(engine, int.from_bytes(decode_base64url(serial)))
+        found = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
         issuer = decode_base64url(key_id)
     except (Base64Invalid, OverflowError):
         found, issuer = None, b""
     if found is None or decode_authority_key_id(found[0].extensions) != issuer:
-        return refusal(engine, Problem("notFound", "there is no such certificate"))
+        return build_problem_response(engine, ACMEProblem("notFound", "there is no such certificate"))
     begins, ends = (int(each.timestamp()) for each in (found[0].not_valid_before_utc, found[0].not_valid_after_utc))
     start, end = ends - (ends - begins) // 3, ends - (ends - begins) // 12
-    if engine.view.index_of(REVOKED + serial_key(found[0].serial_number)):
+    if engine.view.index_of(REVOKED + format_serial_key(found[0].serial_number)):
         start, end = begins, begins + 1
-    window = {"suggestedWindow": {"start": shown_moment(start), "end": shown_moment(end)}}
+    window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

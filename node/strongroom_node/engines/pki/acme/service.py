@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 from joserfc.jwk import Key
 
-from strongroom_node.engines.pki.acme.jws import check_signature, read_key, read_signed
-from strongroom_node.engines.pki.acme.nonces import SECONDS_MAX, made_at, make_nonce
-from strongroom_node.engines.pki.acme.problems import TYPE, Problem
-from strongroom_node.engines.pki.acme.records import ACCOUNTS, Account, Config, config_of, remember_until
+from strongroom_node.engines.pki.acme.jws import parse_jwk, parse_jws, verify_signature
+from strongroom_node.engines.pki.acme.nonces import NONCE_TTL_SECONDS, generate_nonce, verify_nonce
+from strongroom_node.engines.pki.acme.problems import TYPE, ACMEProblem
+from strongroom_node.engines.pki.acme.records import ACCOUNTS, ACMEAccount, Config, load_acme_config, schedule_deletion
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -27,7 +27,7 @@ VERBATIM: Final = "sign-verbatim"
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class ACMERequest:
     """An authenticated ACME request. `directory` is its directory's path within the mount, and `base` is its URL."""
 
     engine: PKIEngine
@@ -39,45 +39,45 @@ class Call:
     key: Key
     nonce: str
     account_id: str = ""
-    account: Account | None = None
+    account: ACMEAccount | None = None
 
 
-Work = Callable[[Call], Awaitable[Response]]
+ACMEHandler = Callable[[ACMERequest], Awaitable[Response]]
 
 
-def directory_of(request: Request) -> str:
+def get_directory_path(request: Request) -> str:
     """Return the path of the request's directory, up to the `acme` segment. A role may also be named `acme`."""
     parts = request.relative.split("/")
     return "/".join(parts[: 2 * parts[::2].index("acme") + 1])
 
 
-def base_of(engine: PKIEngine, directory: str) -> str:
+def build_directory_url(engine: PKIEngine, directory: str) -> str:
     """Return the external URL of a directory. Raise NotFound if ACME is disabled."""
-    path = engine.cluster().path
-    if not config_of(engine).enabled or not path:
+    path = engine.get_cluster_config().path
+    if not load_acme_config(engine).enabled or not path:
         raise NotFound("ACME is disabled on this mount")
     return f"{path}/{directory}"
 
 
-def role_of(request: Request, engine: PKIEngine, config: Config) -> tuple[str, Role, str]:
-    """Return the role name, the effective role and the issuer reference of the request's directory. Raises Problem.
+def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) -> tuple[str, Role, str]:
+    """Return the role name, the effective role and the issuer reference of the request's directory. Raises ACMEProblem.
 
     The role's extended key usages apply only with `allow_role_ext_key_usage`; otherwise the usage is serverAuth.
     """
     policy = config.default_directory_policy
     name = request.fields.get("role", policy.removeprefix("role:") if policy.startswith("role:") else "")
     if not name and policy != VERBATIM:
-        raise Problem("unauthorized", "this directory issues nothing: name a role in its path")
+        raise ACMEProblem("unauthorized", "this directory issues nothing: name a role in its path")
     if name and "*" not in config.allowed_roles and name not in config.allowed_roles:
-        raise Problem("unauthorized", f"role {name} may not be used with ACME")
+        raise ACMEProblem("unauthorized", f"role {name} may not be used with ACME")
     role = ROLES.get(engine.view, name) if name else _ANY
     if role is None:
-        raise Problem("malformed", f"role {name} does not exist")
-    issuer, known = request.fields.get("issuer_ref") or role.issuer_ref, engine.issuers()
+        raise ACMEProblem("malformed", f"role {name} does not exist")
+    issuer, known = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
     if "*" not in config.allowed_issuers and known.find(issuer) not in map(known.find, config.allowed_issuers):
-        raise Problem("unauthorized", f"issuer {issuer} may not be used with ACME")
+        raise ACMEProblem("unauthorized", f"issuer {issuer} may not be used with ACME")
     changes: dict[str, Any] = {"no_store": False, "generate_lease": False, "require_cn": False, "use_csr_sans": True}
-    changes["max_ttl"] = min(config.effective_max_ttl, role.max_ttl or engine.limits().ttl_max)
+    changes["max_ttl"] = min(config.effective_max_ttl, role.max_ttl or engine.get_validity_limits().ttl_max)
     if not config.allow_role_ext_key_usage:
         changes |= {"server_flag": True, "client_flag": False, "code_signing_flag": False}
         changes |= {"email_protection_flag": False, "ext_key_usage": (), "ext_key_usage_oids": ()}
@@ -87,33 +87,33 @@ def role_of(request: Request, engine: PKIEngine, config: Config) -> tuple[str, R
 _ANY: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
 
 
-def signed(work: Work, *, with_key: bool = False) -> Handler:
+def require_jws(work: ACMEHandler, *, with_key: bool = False) -> Handler:
     """Wrap a handler with JWS authentication. Set `with_key` if requests carry a `jwk` instead of a `kid`."""
 
     async def answer(engine: PKIEngine, request: Request) -> Response:
-        base_of(engine, "")
+        build_directory_url(engine, "")
         try:
             return await work(await _authenticate(engine, request, with_key=with_key))
-        except Problem as problem:
-            return refusal(engine, problem)
+        except ACMEProblem as problem:
+            return build_problem_response(engine, problem)
         except BadRequest as error:
-            return refusal(engine, Problem("malformed", "; ".join(error.messages)))
+            return build_problem_response(engine, ACMEProblem("malformed", "; ".join(error.messages)))
 
     return answer
 
 
-def refusal(engine: PKIEngine, problem: Problem) -> Response:
+def build_problem_response(engine: PKIEngine, problem: ACMEProblem) -> Response:
     """Build the error response for a problem. It includes a new nonce, so that the client can retry immediately."""
-    body = msgspec.json.encode(problem.document())
+    body = msgspec.json.encode(problem.to_document())
     return Response(raw=EncodedResponse(problem.status, body, TYPE), headers={"Replay-Nonce": new_nonce(engine)})
 
 
-def answer(call: Call, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
+def build_json_response(call: ACMERequest, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
     """Build a JSON response for an ACME object."""
-    return Response(raw=EncodedResponse(status, msgspec.json.encode(document)), headers=headers(call, location))
+    return Response(raw=EncodedResponse(status, msgspec.json.encode(document)), headers=build_headers(call, location))
 
 
-def headers(call: Call, location: str = "") -> dict[str, str]:
+def build_headers(call: ACMERequest, location: str = "") -> dict[str, str]:
     """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
     found = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base}/directory>;rel="index"'}
     return {**found, "Location": location} if location else found
@@ -121,72 +121,83 @@ def headers(call: Call, location: str = "") -> dict[str, str]:
 
 def new_nonce(engine: PKIEngine) -> str:
     """Generate a nonce for the client's next request."""
-    return make_nonce(engine.view.get(SECRET) or b"", engine.now())
+    return generate_nonce(engine.view.get(SECRET) or b"", engine.now())
 
 
-async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) -> Call:
-    """Verify a signed request. Raises Problem.
+async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) -> ACMERequest:
+    """Verify a signed request. Raises ACMEProblem.
 
     The nonce is recorded here only if the request has an account. Otherwise the handler records it once it
     has authorized the request, so that an unauthenticated client cannot write to the replicated log.
     """
-    directory = directory_of(request)
-    base, sent = base_of(engine, directory), read_signed(request.fields)
+    directory = get_directory_path(request)
+    base, sent = build_directory_url(engine, directory), parse_jws(request.fields)
     if ("jwk" in sent.header) == ("kid" in sent.header):
-        raise Problem("malformed", "the header must have either jwk or kid")
+        raise ACMEProblem("malformed", "the header must have either jwk or kid")
     if with_key != ("jwk" in sent.header) and not request.relative.endswith("/revoke-cert"):
-        raise Problem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
+        raise ACMEProblem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
     account_id, account = "", None
     if "kid" in sent.header:
         account_id, account = _load_account(engine, str(sent.header["kid"]), base, directory)
     nonce = str(sent.header.get("nonce", ""))
     _check_nonce(engine, engine.view, nonce)  # before the signature, which costs more
-    key = read_key(sent.header["jwk"] if account is None else account.key)
-    check_signature(sent, key)
-    if sent.header.get("url") != f"{engine.cluster().path}/{request.relative}":
-        raise Problem("unauthorized", "the header's url is not the address of this request")
-    call = Call(engine, request, config_of(engine), directory, base, sent.data(), key, nonce, account_id, account)
+    key = parse_jwk(sent.header["jwk"] if account is None else account.key)
+    verify_signature(sent, key)
+    if sent.header.get("url") != f"{engine.get_cluster_config().path}/{request.relative}":
+        raise ACMEProblem("unauthorized", "the header's url is not the address of this request")
+    call = ACMERequest(
+        engine,
+        request,
+        load_acme_config(engine),
+        directory,
+        base,
+        sent.decode_payload(),
+        key,
+        nonce,
+        account_id,
+        account,
+    )
     if account is not None:
         check_eab_policy(call.config, account)
         await commit_nonce(call)
     return call
 
 
-def check_eab_policy(config: Config, account: Account) -> None:
-    """Raise Problem if an existing account lacks an external account binding that the mount requires."""
+def check_eab_policy(config: Config, account: ACMEAccount) -> None:
+    """Raise ACMEProblem if an existing account lacks an external account binding that the mount requires."""
     if config.eab_policy == "always-required" and not account.binding:
-        raise Problem("unauthorized", "the account has no external binding, and this server requires one")
+        raise ACMEProblem("unauthorized", "the account has no external binding, and this server requires one")
 
 
-def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, Account]:
+def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, ACMEAccount]:
     name = kid.removeprefix(f"{base}/account/")
     account = ACCOUNTS.get(engine.view, name) if name.isalnum() and name.isascii() else None
     if account is None or account.directory != directory:
-        raise Problem("accountDoesNotExist", "there is no such account at this directory")
+        raise ACMEProblem("accountDoesNotExist", "there is no such account at this directory")
     if account.status != "valid":
-        raise Problem("unauthorized", f"the account is {account.status}")
+        raise ACMEProblem("unauthorized", f"the account is {account.status}")
     return name, account
 
 
 def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str) -> int:
-    """Return when a valid, unused nonce was issued. Raises Problem."""
-    issued = made_at(store.get(SECRET) or b"", nonce, engine.now())
+    """Return when a valid, unused nonce was issued. Raises ACMEProblem."""
+    issued = verify_nonce(store.get(SECRET) or b"", nonce, engine.now())
     if issued is None:
-        raise Problem("badNonce", "the nonce is not of this server, or too old")
+        raise ACMEProblem("badNonce", "the nonce is not of this server, or too old")
     if store.get(f"acme/nonce/{nonce}") is not None:
-        raise Problem("badNonce", "the nonce was used before")
+        raise ACMEProblem("badNonce", "the nonce was used before")
     return issued
 
 
-def record_nonce(tx: Transaction, call: Call) -> None:
-    """Mark a request's nonce as used. Raises Problem if a concurrent request has used it."""
+def record_nonce(tx: Transaction, call: ACMERequest) -> None:
+    """Mark a request's nonce as used. Raises ACMEProblem if a concurrent request has used it."""
     issued = _check_nonce(call.engine, tx, call.nonce)
     tx.put(f"acme/nonce/{call.nonce}", b"")
-    remember_until(tx, f"nonce/{call.nonce}", issued + 2 * SECONDS_MAX)
+    schedule_deletion(tx, f"nonce/{call.nonce}", issued + 2 * NONCE_TTL_SECONDS)
 
 
-async def commit_nonce(call: Call) -> None:
-    """Mark a request's nonce as used, in a transaction of its own. Raises Problem."""
+async def commit_nonce(call: ACMERequest) -> None:
+    """Mark a request's nonce as used, in a transaction of its own. Raises ACMEProblem."""
     with call.engine.view.transaction() as tx:
         record_nonce(tx, call)
     await tx.commit()

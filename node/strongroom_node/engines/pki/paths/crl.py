@@ -4,19 +4,19 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Any, Final
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.conditional import answer
+from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import (
-    authorities,
     find_delta,
-    find_lister,
-    head_of,
-    pieces,
-    publish,
-    publish_delta,
+    find_revocation_signer,
+    iter_crl_chunks,
+    load_crl_head,
+    map_cas_to_issuers,
+    publish_crl,
+    publish_delta_crl,
 )
-from strongroom_node.engines.pki.engine import LIST_CONFIG, PKIEngine
-from strongroom_node.engines.pki.ignored_settings import warn_of_inert_settings
-from strongroom_node.engines.pki.records import ListConfig, ListHead
+from strongroom_node.engines.pki.engine import CRL_CONFIG, PKIEngine
+from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
+from strongroom_node.engines.pki.records import CRLConfig, CRLHead
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import BadRequest, NotFound, Unavailable
@@ -29,7 +29,7 @@ from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 DER: Final = "application/pkix-crl"
 PEM: Final = "application/x-pem-file"
 LABEL: Final = "X509 CRL"
-WHOLE_BYTES_MAX: Final = 1 << 20
+IN_MEMORY_BYTES_MAX: Final = 1 << 20
 """Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
 TEXT_BYTES_MAX: Final = 16 << 20
 """Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
@@ -38,22 +38,22 @@ TEXT_BYTES_MAX: Final = 16 << 20
 def _resolve_ca(engine: PKIEngine, request: Request) -> str:
     """Return the ID of the CA of the URL's issuer or of the default issuer, or "" if there is no default."""
     reference = request.fields.get("issuer_ref", "default")
-    if reference == "default" and not engine.issuers().default:
+    if reference == "default" and not engine.get_issuer_directory().default:
         return ""
-    return engine.issuer(engine.find_issuer(reference)).authority
+    return engine.get_issuer(engine.find_issuer(reference)).ca_id
 
 
-def _compute_crl_size(head: ListHead) -> int:
+def _compute_crl_size(head: CRLHead) -> int:
     entries = 0 if head.is_disabled else sum(size for _, size in head.parts)
     return len(head.opening) + entries + len(head.closing)
 
 
-class _Pieces:
+class _CRLStream:
     """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
 
-    def __init__(self, engine: PKIEngine, authority: str, head: ListHead) -> None:
+    def __init__(self, engine: PKIEngine, authority: str, head: CRLHead) -> None:
         self._left = _compute_crl_size(head)
-        self._pieces = pieces(engine, authority, head)
+        self._pieces = iter_crl_chunks(engine, authority, head)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
@@ -76,20 +76,22 @@ async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
 def _load_complete(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
     authority = _resolve_ca(engine, request)
-    head = head_of(engine, authority) if authority else None
+    head = load_crl_head(engine, authority) if authority else None
     if head is None:
         return b""
     if _compute_crl_size(head) > TEXT_BYTES_MAX:
         raise BadRequest(f"the revocation list has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
-    return b"".join(pieces(engine, authority, head))
+    return b"".join(iter_crl_chunks(engine, authority, head))
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in DER."""
     authority = _resolve_ca(engine, request)
-    head = head_of(engine, authority) if authority else None
-    if head is not None and _compute_crl_size(head) > WHOLE_BYTES_MAX:
-        return answer(engine, request, (authority, head.number), lambda: Stream(_Pieces(engine, authority, head), DER))
+    head = load_crl_head(engine, authority) if authority else None
+    if head is not None and _compute_crl_size(head) > IN_MEMORY_BYTES_MAX:
+        return build_conditional_response(
+            engine, request, (authority, head.number), lambda: Stream(_CRLStream(engine, authority, head), DER)
+        )
     return _serve_complete(engine, request, DER)
 
 
@@ -118,12 +120,12 @@ async def read_delta_json(engine: PKIEngine, request: Request) -> Response | Non
     return _build_json_response(await _load_delta(engine, request))
 
 
-async def read_text(engine: PKIEngine, request: Request) -> Response | None:
+async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's complete CRL as PEM in a JSON response."""
     return _describe_issuer_crl(request, _load_complete(engine, request))
 
 
-async def read_delta_text(engine: PKIEngine, request: Request) -> Response | None:
+async def read_issuer_delta_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's delta CRL as PEM in a JSON response."""
     return _describe_issuer_crl(request, await _load_delta(engine, request))
 
@@ -144,16 +146,18 @@ def _encode_pem(der: bytes) -> bytes:
 
 def _serve_complete(engine: PKIEngine, request: Request, content_type: str) -> Response:
     authority = _resolve_ca(engine, request)
-    head = head_of(engine, authority) if authority else None
+    head = load_crl_head(engine, authority) if authority else None
     version = authority, 0 if head is None else head.number
-    return answer(engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type))
+    return build_conditional_response(
+        engine, request, version, lambda: _encode_file(_load_complete(engine, request), content_type)
+    )
 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
     authority = _resolve_ca(engine, request)
     delta = await find_delta(engine, authority)
     number, der = (0, b"") if delta is None else (delta.number, delta.list)
-    return answer(engine, request, (authority, number), lambda: _encode_file(der, content_type))
+    return build_conditional_response(engine, request, (authority, number), lambda: _encode_file(der, content_type))
 
 
 def _encode_file(der: bytes, content_type: str) -> EncodedResponse:
@@ -176,7 +180,7 @@ async def rotate(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
     """Rebuild all delta CRLs."""
-    if not engine.list_config().enable_delta:
+    if not engine.get_crl_config().enable_delta:
         return Response(
             data={"success": True},
             warnings=["requested rebuild of delta CRL when delta CRL is not enabled; this is a no-op"],
@@ -186,24 +190,26 @@ async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     response = Response(data={"success": True})
-    for authority, issuer in authorities(engine).items():
-        if find_lister(engine, authority) is None:
+    for authority, issuer in map_cas_to_issuers(engine).items():
+        if find_revocation_signer(engine, authority) is None:
             response.warn(f"no issuer of {issuer.certificate.subject} may sign revocation lists")
         else:
-            await (publish_delta if delta else publish)(engine, authority)
+            await (publish_delta_crl if delta else publish_crl)(engine, authority)
     return response
 
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the CRL configuration."""
-    return Response(data=records.shown(engine.list_config()))
+    return Response(data=records.describe_record(engine.get_crl_config()))
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
-    before = engine.list_config()
-    after = await LIST_CONFIG.change(engine, request, _apply_request)
-    response = Response(data=records.shown(after), warnings=warn_of_inert_settings(request, after, _INERT))
+    before = engine.get_crl_config()
+    after = await CRL_CONFIG.change(engine, request, _apply_request)
+    response = Response(
+        data=records.describe_record(after), warnings=list_ignored_setting_warnings(request, after, _IGNORED_SETTINGS)
+    )
     if (before.disable, before.enable_delta) != (after.disable, after.enable_delta) or (
         before.auto_rebuild and not after.auto_rebuild
     ):
@@ -211,17 +217,17 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-def _apply_request(before: ListConfig | None, request: Request) -> ListConfig:
-    before = before or ListConfig()
+def _apply_request(before: CRLConfig | None, request: Request) -> CRLConfig:
+    before = before or CRLConfig()
     limit = request.get("max_crl_entries", 0)  # as in Vault, invalid values leave the setting unchanged
-    return checked(
+    return validate_crl_config(
         apply_request_fields(
             before, request, max_crl_entries=limit if limit > 0 or limit == -1 else before.max_crl_entries
         )
     )
 
 
-def checked(config: ListConfig) -> ListConfig:
+def validate_crl_config(config: CRLConfig) -> CRLConfig:
     """Validate the CRL configuration and return it. Raises BadRequest."""
     seconds = {
         name: _parse_seconds(name, getattr(config, name))
@@ -257,7 +263,7 @@ def _parse_seconds(name: str, text: str) -> float:
 
 
 _ONE_CRL: Final = "all nodes of a cluster share one CRL, and there is no replication between clusters"
-_INERT: Final = {
+_IGNORED_SETTINGS: Final = {
     "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
     **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),
 }
@@ -273,7 +279,7 @@ _CONFIG: Final[dict[str, Field]] = {
     "ocsp_expiry": Text("How long an OCSP answer is good."),
     **{
         name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but without effect: {reason}.")
-        for name, reason in _INERT.items()
+        for name, reason in _IGNORED_SETTINGS.items()
     },
 }
 
@@ -286,7 +292,11 @@ def _build_paths() -> Iterable[Path]:
         for folder in ("crl", "unified-crl"):
             for part, handlers in (("", complete), ("/delta", delta)):
                 # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.
-                more = {"": read_text if part == "" else read_delta_text, "/der": handlers[""]} if prefix else {}
+                more = (
+                    {"": read_issuer_json if part == "" else read_issuer_delta_json, "/der": handlers[""]}
+                    if prefix
+                    else {}
+                )
                 for ending, handler in {**handlers, **more}.items():
                     yield Path(
                         f"{prefix}{folder}{part}{ending}",

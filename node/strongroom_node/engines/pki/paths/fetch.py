@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from strongroom_node.engines.pki import records, responses
-from strongroom_node.engines.pki.conditional import answer
+from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, OpenIssuer, PKIEngine
-from strongroom_node.engines.pki.formats import chain_of
-from strongroom_node.engines.pki.paths.revoke import revocation
-from strongroom_node.engines.pki.x509.serials import read_serial, serial_key
+from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.formats import format_chain
+from strongroom_node.engines.pki.paths.revoke import describe_revocation
+from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
@@ -20,14 +20,14 @@ DER: Final = "application/pkix-cert"
 PEM: Final = "application/pem-certificate-chain"
 
 
-def _find_default_issuer(engine: PKIEngine) -> OpenIssuer | None:
-    found = engine.issuers().default
-    return engine.issuer(found) if found else None
+def _find_default_issuer(engine: PKIEngine) -> LoadedIssuer | None:
+    found = engine.get_issuer_directory().default
+    return engine.get_issuer(found) if found else None
 
 
 def _get_default_issuer_pem(engine: PKIEngine) -> str:
     issuer = _find_default_issuer(engine)
-    return "" if issuer is None else issuer.text
+    return "" if issuer is None else issuer.pem
 
 
 def _build_raw_response(text: str | None, kind: str) -> EncodedResponse:
@@ -40,20 +40,22 @@ def _build_raw_response(text: str | None, kind: str) -> EncodedResponse:
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in DER."""
     text = _get_default_issuer_pem(engine)
-    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
+    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, DER))
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in PEM."""
     text = _get_default_issuer_pem(engine)
-    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
+    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
 async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's chain in PEM."""
     issuer = _find_default_issuer(engine)
-    text = "" if issuer is None else "\n".join(chain_of(engine, issuer))
-    return answer(engine, request, text, lambda: EncodedResponse(200 if text else 204, text.encode(), DER))
+    text = "" if issuer is None else "\n".join(format_chain(engine, issuer))
+    return build_conditional_response(
+        engine, request, text, lambda: EncodedResponse(200 if text else 204, text.encode(), DER)
+    )
 
 
 def _build_json_response(certificate: str, **more: Any) -> Response:
@@ -62,23 +64,23 @@ def _build_json_response(certificate: str, **more: Any) -> Response:
 
 async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's certificate in a JSON response."""
-    return _build_json_response(_require_default_issuer(engine).text)
+    return _build_json_response(_require_default_issuer(engine).pem)
 
 
 async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's chain in a JSON response."""
-    text = "\n".join(chain_of(engine, _require_default_issuer(engine)))
+    text = "\n".join(format_chain(engine, _require_default_issuer(engine)))
     return _build_json_response(text, ca_chain=text)
 
 
-def _require_default_issuer(engine: PKIEngine) -> OpenIssuer:
-    return engine.issuer(engine.find_issuer("default"))
+def _require_default_issuer(engine: PKIEngine) -> LoadedIssuer:
+    return engine.get_issuer(engine.find_issuer("default"))
 
 
 def _find_certificate_pem(engine: PKIEngine, request: Request) -> str | None:
     """Return the stored certificate with the request's serial number in PEM, or None."""
-    serial = read_serial(request.fields["serial"])
-    packed = None if serial is None else engine.view.get(CERTIFICATES + serial_key(serial))
+    serial = parse_serial(request.fields["serial"])
+    packed = None if serial is None else engine.view.get(CERTIFICATES + format_serial_key(serial))
     return None if packed is None else encode_pem("CERTIFICATE", records.decode_certificate(packed).certificate)
 
 
@@ -87,12 +89,12 @@ async def read_certificate(engine: PKIEngine, request: Request) -> Response | No
     text = _find_certificate_pem(engine, request)
     if text is None:
         return None
-    serial = serial_key(read_serial(request.fields["serial"]) or 0)
+    serial = format_serial_key(parse_serial(request.fields["serial"]) or 0)
     known = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
     return (
         _build_json_response(text)
         if known is None
-        else _build_json_response(text, **revocation(known), issuer_id=known.issuer)
+        else _build_json_response(text, **describe_revocation(known), issuer_id=known.issuer)
     )
 
 
@@ -109,33 +111,33 @@ async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate and chain in a JSON response."""
     name = engine.find_issuer(request.fields["issuer_ref"])
-    issuer = engine.issuer(name)
-    chain = [text + "\n" for text in chain_of(engine, issuer)]
+    issuer = engine.get_issuer(name)
+    chain = [text + "\n" for text in format_chain(engine, issuer)]
     return Response(
         data={
-            "certificate": issuer.text + "\n",
+            "certificate": issuer.pem + "\n",
             "ca_chain": chain,
             "issuer_id": name,
-            "issuer_name": engine.issuers().names.get(name, ""),
+            "issuer_name": engine.get_issuer_directory().names.get(name, ""),
         }
     )
 
 
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in DER."""
-    text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
-    return answer(engine, request, text, lambda: _build_raw_response(text, DER))
+    text = engine.get_issuer(engine.find_issuer(request.fields["issuer_ref"])).pem
+    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, DER))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in PEM."""
-    text = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).text
-    return answer(engine, request, text, lambda: _build_raw_response(text, PEM))
+    text = engine.get_issuer(engine.find_issuer(request.fields["issuer_ref"])).pem
+    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
 def _list_issuer_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
     """Return the records that a watch of a CA depends on. Any issuer can become the default or join a chain."""
-    return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.issuers().names))
+    return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.get_issuer_directory().names))
 
 
 def _build_paths() -> Iterable[Path]:

@@ -3,15 +3,20 @@
 from typing import Final
 
 from strongroom_node.engines.pki import responses
-from strongroom_node.engines.pki.crl_publisher import publish_missing
-from strongroom_node.engines.pki.engine import PKIEngine, open_issuer
-from strongroom_node.engines.pki.issuer_store import add_issuers, add_keys, crl_sign_warnings, verify_signatures
+from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
+from strongroom_node.engines.pki.engine import PKIEngine, load_issuer
+from strongroom_node.engines.pki.issuer_store import add_issuers, add_keys, list_crl_sign_warnings, verify_signatures
 from strongroom_node.engines.pki.paths.urls import MISSING
-from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, describe_label, explain_missing_pem, pem_text
+from strongroom_node.engines.pki.pem_input import (
+    CERTIFICATE_LABELS,
+    describe_label,
+    explain_missing_pem,
+    require_pem_field,
+)
 from strongroom_node.engines.pki.x509 import keypair
-from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.der import DERInvalid
-from strongroom_node.engines.pki.x509.keypair import Private
+from strongroom_node.engines.pki.x509.keypair import PrivateKey
 from strongroom_node.sdk.certificates import Block, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
@@ -28,7 +33,7 @@ _IMPORTED: Final = "data for import"
 _IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
 
 
-def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
+def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
     """Parse a PEM bundle into CA certificates and private keys. Raises BadRequest."""
     if len(text) > BUNDLE_BYTES_MAX:
         raise BadRequest(f"the bundle is larger than {BUNDLE_BYTES_MAX} bytes")
@@ -42,7 +47,7 @@ def read_bundle(text: str) -> tuple[list[Certificate], list[Private]]:
     certificates = [
         _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
     ]
-    return certificates, [keypair.read_private(block) for block in blocks if not _is_certificate(block)]
+    return certificates, [keypair.parse_ca_key(block) for block in blocks if not _is_certificate(block)]
 
 
 def _is_certificate(block: Block) -> bool:
@@ -58,10 +63,10 @@ def _is_certificate(block: Block) -> bool:
     )
 
 
-def _read_ca_certificate(number: int, block: Block) -> Certificate:
+def _read_ca_certificate(number: int, block: Block) -> ParsedCertificate:
     try:
         certificate = parse_certificate(block.der)
-        keypair.kind_of(certificate.public_key())
+        keypair.get_key_spec(certificate.public_key())
     except DERInvalid as error:
         raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
     if not certificate.is_ca:
@@ -70,24 +75,24 @@ def _read_ca_certificate(number: int, block: Block) -> Certificate:
     return certificate
 
 
-async def bring(engine: PKIEngine, request: Request) -> Response | None:
+async def import_bundle(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates and keys."""
-    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=True)
+    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORTED), with_keys=True)
 
 
-async def bring_certificates(engine: PKIEngine, request: Request) -> Response | None:
+async def import_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """Import certificates only."""
-    return await _import_bundle(engine, pem_text(request, "pem_bundle", _IMPORTED), with_keys=False)
+    return await _import_pem(engine, require_pem_field(request, "pem_bundle", _IMPORTED), with_keys=False)
 
 
 async def set_signed(engine: PKIEngine, request: Request) -> Response | None:
     """Import the certificate that another CA issued for this mount's CSR."""
-    return await _import_bundle(engine, pem_text(request, "certificate", _IMPORTED), with_keys=False)
+    return await _import_pem(engine, require_pem_field(request, "certificate", _IMPORTED), with_keys=False)
 
 
-async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
+async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Response:
     engine.require_active()
-    certificates, privates = await engine.system.run_long(read_bundle, text)
+    certificates, privates = await engine.system.run_long(parse_bundle, text)
     if privates and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
     added = {random_uuid(): certificate for certificate in certificates}
@@ -95,9 +100,9 @@ async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Re
     with engine.view.transaction() as tx:
         keys = add_keys(tx, privates)
         issuers = add_issuers(tx, added, verified)
-        mapping = {name: open_issuer(tx, name).stored.key for name in issuers}
+        mapping = {name: load_issuer(tx, name).stored.key for name in issuers}
     await tx.commit()
-    await publish_missing(engine)
+    await publish_missing_crls(engine)
     response = Response(
         data={
             "imported_issuers": [name for name, is_new in issuers.items() if is_new] or None,
@@ -107,8 +112,8 @@ async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Re
             "mapping": mapping,
         }
     )
-    response.warnings += crl_sign_warnings(engine, {*keys, *mapping.values()})
-    if engine.mount_addresses().is_empty:
+    response.warnings += list_crl_sign_warnings(engine, {*keys, *mapping.values()})
+    if engine.get_mount_urls().is_empty:
         response.warn(MISSING)
     return response
 
@@ -116,18 +121,18 @@ async def _import_bundle(engine: PKIEngine, text: str, *, with_keys: bool) -> Re
 _BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
 
 PATHS = (
-    Path("config/ca", fields=_BUNDLE, update=bring, answer=responses.IMPORTED, help="Import an authority."),
+    Path("config/ca", fields=_BUNDLE, update=import_bundle, answer=responses.IMPORTED, help="Import an authority."),
     Path(
         "issuers/import/bundle",
         fields=_BUNDLE,
-        update=bring,
+        update=import_bundle,
         answer=responses.IMPORTED,
         help="Import certificates and keys.",
     ),
     Path(
         "issuers/import/cert",
         fields={"pem_bundle": Text("Certificates in PEM.")},
-        update=bring_certificates,
+        update=import_certificates,
         answer=responses.IMPORTED,
         help="Import certificates.",
     ),

@@ -9,29 +9,29 @@ from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.ca_profile import FIELDS as CA_FIELDS
 from strongroom_node.engines.pki.ca_profile import (
     add_subject_key_id,
-    build_ca_contents,
     build_ca_role,
+    build_ca_template,
     keep_existing_subject,
     list_ca_warnings,
 )
 from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, load_csr
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.formats import certificate_data, check_format, texts_of
-from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
-from strongroom_node.engines.pki.issuance import Issuing, evaluate_role, require_issuing, select_issuer
+from strongroom_node.engines.pki.formats import build_certificate_data, check_format, format_certificates
+from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
+from strongroom_node.engines.pki.issuance import SigningIssuer, evaluate_role, require_unrevoked_issuer, select_issuer
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import Allowed
-from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
+from strongroom_node.engines.pki.role_policy import ApprovedRequest
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.der import DERInvalid
-from strongroom_node.engines.pki.x509.keypair import kind_of, public_der
-from strongroom_node.engines.pki.x509.serials import new_serial
-from strongroom_node.engines.pki.x509.signer import SigningWay
-from strongroom_node.engines.pki.x509.template import ISSUER_EXTENSIONS, Contents, address_extensions
+from strongroom_node.engines.pki.x509.keypair import encode_public_der, get_key_spec
+from strongroom_node.engines.pki.x509.serials import generate_serial
+from strongroom_node.engines.pki.x509.signer import RSASignatureOptions
+from strongroom_node.engines.pki.x509.template import ISSUER_EXTENSIONS, CertificateTemplate, encode_url_extensions
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
@@ -62,21 +62,23 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         raise BadRequest("signing certificate has a max path length of zero, and cannot issue further CA certificates")
     allowed = await _check_intermediate(engine, request, role, csr, by)
     contents, path_length = await engine.system.run_blocking(
-        build_ca_contents, request, role, allowed, by.addresses, issuer.path_length, verbatim
+        build_ca_template, request, role, allowed, by.addresses, issuer.path_length, verbatim
     )
     if verbatim is None:
         contents = keep_existing_subject(contents, csr.key, list_issuer_certificates(engine), csr)
     add_subject_key_id(contents.extensions, request.get("skid", ""))
     engine.require_active()
-    way = SigningWay(request.get("signature_bits"), request.get("use_pss", False))
-    made = await engine.follow(by.signer.private, by.signer.certificate(contents, new_serial(by.now), csr.key, way))
-    entries = entries_of(made, by.name, names_of(Certificate(made.der)))
+    way = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
+    made = await engine.run_steps(
+        by.signer.private, by.signer.sign_certificate(contents, generate_serial(by.now), csr.key, way)
+    )
+    entries = build_storage_entries(made, by.name, extract_indexed_names(ParsedCertificate(made.der)))
     with engine.view.transaction() as tx:
-        require_issuing(tx, by.name)
+        require_unrevoked_issuer(tx, by.name)
         put_certificate(tx, entries)
     await tx.commit()
-    data = certificate_data(made, issuer.text, texts_of(by.way), form)
-    own = certificate_data(made, issuer.text, (), "der" if form == "der" else "pem")["certificate"]
+    data = build_certificate_data(made, issuer.pem, format_certificates(by.way), form)
+    own = build_certificate_data(made, issuer.pem, (), "der" if form == "der" else "pem")["certificate"]
     data["ca_chain"] = [own, *data["ca_chain"]]
     unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
     warnings = {
@@ -91,7 +93,9 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     return Response(data=data, warnings=[*applicable, *list_ca_warnings(request, role, allowed)])
 
 
-async def _check_intermediate(engine: PKIEngine, request: Request, role: Role, csr: CSR, by: Issuing) -> Allowed:
+async def _check_intermediate(
+    engine: PKIEngine, request: Request, role: Role, csr: CSR, by: SigningIssuer
+) -> ApprovedRequest:
     """Check the names and the validity period of an intermediate. Raises BadRequest."""
     is_verbatim = bool(request.get("use_csr_values", False))
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
@@ -99,11 +103,11 @@ async def _check_intermediate(engine: PKIEngine, request: Request, role: Role, c
     asked = msgspec.structs.replace(asked, user_ids=tuple(request.get("user_ids", ())))  # as Vault: never the CSR's
     if is_verbatim:
         asked = msgspec.structs.replace(asked, names=(), addresses=(), uris=())
-    limits = engine.limits(by.issuer)
+    limits = engine.get_validity_limits(by.issuer)
     if limits.behavior != "always_enforce_err" and not request.get("enforce_leaf_not_after_behavior", False):
         limits = msgspec.structs.replace(limits, behavior="truncate")
     decision = await evaluate_role(engine, role, asked, "", limits, by.now)
-    if not isinstance(decision, Allowed):
+    if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
     return decision
 
@@ -114,27 +118,29 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     by = await select_issuer(engine, request)
     issuer = by.issuer
     if request.get("require_matching_certificate_algorithms", False):
-        kinds = [kind_of(certificate.public_key()).type for certificate in (root, issuer.certificate)]
+        kinds = [get_key_spec(certificate.public_key()).type for certificate in (root, issuer.certificate)]
         if kinds[0] != kinds[1]:
             raise BadRequest(f"the certificate's key is of type {kinds[0]}, the issuer's of type {kinds[1]}")
     copied = {oid: each.encode() for oid, each in root.extensions.items() if oid not in ISSUER_EXTENSIONS}
-    contents = Contents(
+    contents = CertificateTemplate(
         subject=root.subject.encoded,
         begins=int(root.not_valid_before_utc.timestamp()),
         ends=int(root.not_valid_after_utc.timestamp()),
-        extensions={**copied, **address_extensions(by.addresses)},
+        extensions={**copied, **encode_url_extensions(by.addresses)},
     )
-    signing = by.signer.certificate(contents, root.serial_number, public_der(root.public_key()), SigningWay())
-    made = await engine.follow(by.signer.private, signing)
-    return Response(data={"certificate": encode_pem("CERTIFICATE", made.der), "issuing_ca": issuer.text})
+    signing = by.signer.sign_certificate(
+        contents, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
+    )
+    made = await engine.run_steps(by.signer.private, signing)
+    return Response(data={"certificate": encode_pem("CERTIFICATE", made.der), "issuing_ca": issuer.pem})
 
 
-def _parse_root(text: str) -> Certificate:
+def _parse_root(text: str) -> ParsedCertificate:
     error_text = "certificate could not be PEM-decoded"
     block = select_block(text, "certificate", CERTIFICATE_LABELS, error_text)
     try:
         certificate = parse_certificate(block.der)
-        kind_of(certificate.public_key())
+        get_key_spec(certificate.public_key())
     except DERInvalid as error:
         raise BadRequest(f"{error_text}: {error}") from None
     if not certificate.is_ca:

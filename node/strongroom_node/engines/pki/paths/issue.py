@@ -8,20 +8,31 @@ from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.batch import Steps
-from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, filled_role, load_csr
-from strongroom_node.engines.pki.engine import ROLES, OpenIssuer, PKIEngine
+from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, expand_role_templates, load_csr
+from strongroom_node.engines.pki.engine import ROLES, LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.formats import add_private_key, certificate_data, check_format, texts_of
-from strongroom_node.engines.pki.issuance import Issuing, certify, evaluate_role, issuing_by, select_issuer
-from strongroom_node.engines.pki.paths.keys import make_key
+from strongroom_node.engines.pki.formats import (
+    add_private_key,
+    build_certificate_data,
+    check_format,
+    format_certificates,
+)
+from strongroom_node.engines.pki.issuance import (
+    SigningIssuer,
+    evaluate_role,
+    resolve_signing_issuer,
+    select_issuer,
+    sign_certificate,
+)
+from strongroom_node.engines.pki.paths.keys import generate_private_key
 from strongroom_node.engines.pki.paths.revoke import LEASE
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import Allowed, KeyKind, is_expensive
+from strongroom_node.engines.pki.role_policy import ApprovedRequest, KeySpec, is_expensive
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
 from strongroom_node.engines.pki.x509.template import list_unknown_usages
-from strongroom_node.engines.pki.x509.validity import Refusal, shown_moment
+from strongroom_node.engines.pki.x509.validity import RuleViolation, format_timestamp
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.intents import Write
@@ -29,7 +40,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
-REFUSALS_MAX: Final = 20
+VIOLATIONS_MAX: Final = 20
 _OVERRIDDEN_BY_CSR: Final = {
     "common_name": "use_csr_common_name",
     "alt_names": "use_csr_sans",
@@ -40,7 +51,7 @@ _OVERRIDDEN_BY_CSR: Final = {
 
 async def issue(engine: PKIEngine, request: Request) -> Response | None:
     """Issue a certificate for a new private key, which is returned but not stored."""
-    role = engine.role(request.fields["role"])
+    role = engine.get_role(request.fields["role"])
     wishes = request.has("key_type") or request.has("key_bits")
     response = await _issue_certificate(engine, request, _apply_key_type(request, role), None)
     if wishes and role.key_type != "any":
@@ -57,13 +68,13 @@ def _apply_key_type(request: Request, role: Role) -> Role:
             'role key type "any" not allowed for issuing certificates without providing key_type and/or key_bits '
             "request parameters"
         )
-    kind = keypair.wanted_kind(request.fields["key_type"], request.get("key_bits", 0))
+    kind = keypair.parse_key_spec(request.fields["key_type"], request.get("key_bits", 0))
     return msgspec.structs.replace(role, key_type=kind.type, key_bits=kind.bits)
 
 
 async def sign_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CSR, with the names that the role allows."""
-    role = engine.role(request.fields["role"])
+    role = engine.get_role(request.fields["role"])
     response = await _issue_certificate(engine, request, role, await load_csr(engine, request.get("csr", "")))
     _warn_of_overridden_fields(request, role, response)
     return response
@@ -78,7 +89,7 @@ def _warn_of_overridden_fields(request: Request, role: Role, response: Response)
 async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CSR with its own subject and extensions. A caller with access to this path can get any name."""
     name = await _select_verbatim_role(engine, request)
-    role = verbatim_role(request, engine.role(name) if name else Role())
+    role = build_verbatim_role(request, engine.get_role(name) if name else Role())
     csr = await load_csr(engine, request.get("csr", ""))
     response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
     _warn_of_overridden_fields(request, role, response)
@@ -112,7 +123,7 @@ async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
     return name
 
 
-def verbatim_role(request: Request, role: Role) -> Role:
+def build_verbatim_role(request: Request, role: Role) -> Role:
     """Build a role that allows any name, keeping only the named role's validity, issuer and storage settings."""
     return Role(
         allow_any_name=True,
@@ -154,32 +165,32 @@ async def _issue_certificate(
     if is_verbatim:
         by = await select_issuer(engine, request, role.issuer_ref)
     else:  # the role chooses the issuer, unless the path does
-        by = issuing_by(
+        by = resolve_signing_issuer(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
-    asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.limits(by.issuer)
+    asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.get_validity_limits(by.issuer)
     found = await evaluate_role(
-        engine, filled_role(engine, request, role), asked, _get_display_name(request), limits, by.now
+        engine, expand_role_templates(engine, request, role), asked, _get_display_name(request), limits, by.now
     )
-    if isinstance(found, Allowed) and (warnings := _list_constraint_warnings(by.way, found.hosts)):
+    if isinstance(found, ApprovedRequest) and (warnings := _list_constraint_warnings(by.way, found.hosts)):
         found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
     if request.get("dry_run", False):
         return _describe_dry_run(found)
-    if not isinstance(found, Allowed):
+    if not isinstance(found, ApprovedRequest):
         raise BadRequest(*found[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # fail before slow key generation; the write checks again
     secret = Secret(LEASE.name, ttl=found.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
     lease = None if secret is None else engine.system.intend(request, secret)
-    key: CSR | keypair.Private
+    key: CSR | keypair.PrivateKey
     if csr is None:
-        key = await make_key(engine, KeyKind(role.key_type, role.key_bits))
+        key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
     else:
         key = csr
     if csr is None or is_expensive(role, asked):
-        by = issuing_by(engine, by.name)  # it may have been revoked in the meantime
+        by = resolve_signing_issuer(engine, by.name)  # it may have been revoked in the meantime
     made = _build_response_data(request, by, role, found, key, form, is_verbatim=is_verbatim)
-    data, store = await engine.follow(by.signer.private, made)
+    data, store = await engine.run_steps(by.signer.private, made)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
     response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
@@ -189,10 +200,10 @@ async def _issue_certificate(
 
 def _build_response_data(
     request: Request,
-    by: Issuing,
+    by: SigningIssuer,
     role: Role,
-    allowed: Allowed,
-    key: CSR | keypair.Private,
+    allowed: ApprovedRequest,
+    key: CSR | keypair.PrivateKey,
     form: str,
     *,
     is_verbatim: bool,
@@ -201,15 +212,15 @@ def _build_response_data(
     if isinstance(key, CSR):
         block, public, verbatim = None, key.key, key if is_verbatim else None
     else:
-        block = keypair.key_block(key, request.get("private_key_format"))
-        public, verbatim = keypair.public_beside(key, block), None
+        block = keypair.encode_key_block(key, request.get("private_key_format"))
+        public, verbatim = keypair.derive_public_der(key, block), None
         yield
-    made, store = yield from certify(
+    made, store = yield from sign_certificate(
         by, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
     yield
-    chain = texts_of(by.way, without_roots=request.get("remove_roots_from_chain", False))
-    data = certificate_data(made, by.issuer.text, chain, form)
+    chain = format_certificates(by.way, without_roots=request.get("remove_roots_from_chain", False))
+    data = build_certificate_data(made, by.issuer.pem, chain, form)
     if block is not None:
         add_private_key(data, block, role.key_type, form)
     data["not_before"] = allowed.lifetime.begins
@@ -217,9 +228,9 @@ def _build_response_data(
     return data, store
 
 
-def _list_constraint_warnings(way: Sequence[OpenIssuer], hosts: Sequence[str]) -> list[str]:
+def _list_constraint_warnings(way: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
     """Return a warning for each host that violates the name constraints of a CA in the chain."""
-    found = dict.fromkeys(host for each in way for host in each.subtrees.outside(hosts))
+    found = dict.fromkeys(host for each in way for host in each.dns_constraints.find_violations(hosts))
     return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
 
 
@@ -236,16 +247,16 @@ def _get_display_name(request: Request) -> str:
     return "" if request.auth is None else request.auth.display_name
 
 
-def _describe_dry_run(found: Allowed | tuple[Refusal, ...]) -> Response:
+def _describe_dry_run(found: ApprovedRequest | tuple[RuleViolation, ...]) -> Response:
     """Build the response to a dry run: what would be issued, or each rejection with its rule."""
-    if not isinstance(found, Allowed):
-        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:REFUSALS_MAX]]
+    if not isinstance(found, ApprovedRequest):
+        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:VIOLATIONS_MAX]]
         return Response(data={"would_issue": False, "refusals": refusals})
     data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": found.common_name}
     data |= {field: list(getattr(found, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
     data["others"] = [f"{number};UTF8:{value}" for number, value in found.others]
-    data["not_before"] = shown_moment(found.lifetime.begins)
-    data["not_after"] = shown_moment(found.lifetime.ends)
+    data["not_before"] = format_timestamp(found.lifetime.begins)
+    data["not_after"] = format_timestamp(found.lifetime.ends)
     return Response(data=data, warnings=list(found.warnings))
 
 

@@ -13,30 +13,30 @@ from strongroom_node.engines.pki.engine import (
     ISSUING,
     KEY_DIRECTORY,
     KEYS,
-    OpenIssuer,
+    LoadedIssuer,
     PKIEngine,
-    directory,
     find_issuer,
-    open_issuer,
+    load_directory,
+    load_issuer,
 )
-from strongroom_node.engines.pki.formats import chain_of
+from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.issuer_store import (
     NO_CRL_SIGN,
-    default_usage,
-    drop_name,
     has_crl_sign,
+    list_permitted_usages,
     put_issuer,
     put_name,
+    remove_from_directory,
     update_chains,
     verify_signatures,
 )
 from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
-from strongroom_node.engines.pki.paths.urls import LISTS, changed
-from strongroom_node.engines.pki.records import USAGES, Addresses, Directory, Issuer
+from strongroom_node.engines.pki.paths.urls import URL_LIST_NAMES, update_urls
+from strongroom_node.engines.pki.records import USAGES, CertificateURLs, Issuer, NameDirectory
 from strongroom_node.engines.pki.x509.crl_builder import ALGORITHMS
-from strongroom_node.engines.pki.x509.keypair import kind_of
-from strongroom_node.engines.pki.x509.serials import serial_text
-from strongroom_node.engines.pki.x509.validity import LEAF_BEHAVIORS, shown_moment
+from strongroom_node.engines.pki.x509.keypair import get_key_spec
+from strongroom_node.engines.pki.x509.serials import format_serial
+from strongroom_node.engines.pki.x509.validity import LEAF_BEHAVIORS, format_timestamp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -49,26 +49,26 @@ _ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed
 
 def describe_issuer(engine: PKIEngine, name: str) -> dict[str, Any]:
     """Describe an issuer and its settings in Vault's response format."""
-    issuer = engine.issuer(name)
+    issuer = engine.get_issuer(name)
     stored = issuer.stored
     data: dict[str, Any] = {
         "issuer_id": name,
-        "issuer_name": engine.issuers().names.get(name, ""),
+        "issuer_name": engine.get_issuer_directory().names.get(name, ""),
         "key_id": stored.key,
-        "certificate": issuer.text + "\n",
-        "ca_chain": [text + "\n" for text in chain_of(engine, issuer)],
+        "certificate": issuer.pem + "\n",
+        "ca_chain": [text + "\n" for text in format_chain(engine, issuer)],
         "manual_chain": stored.manual_chain or None,
         "leaf_not_after_behavior": stored.leaf_not_after_behavior,
         "revocation_signature_algorithm": stored.revocation_signature_algorithm,
         "usage": ",".join(sorted({*stored.usage, "read-only"})),
         "revoked": bool(stored.revoked),
         "enable_aia_url_templating": stored.addresses is not None and stored.addresses.enable_templating,
-        **{field: [] for field in LISTS},
+        **{field: [] for field in URL_LIST_NAMES},
     }
     if stored.addresses is not None and stored.addresses.has_urls:
-        data |= {field: getattr(stored.addresses, field) or None for field in LISTS}
+        data |= {field: getattr(stored.addresses, field) or None for field in URL_LIST_NAMES}
     if stored.revoked:
-        data |= {"revocation_time": stored.revoked, "revocation_time_rfc3339": shown_moment(stored.revoked)}
+        data |= {"revocation_time": stored.revoked, "revocation_time_rfc3339": format_timestamp(stored.revoked)}
     return data
 
 
@@ -82,10 +82,10 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Replace an issuer's settings, or with PATCH update only those provided."""
     is_patch = request.operation is Operation.PATCH
     with engine.view.transaction() as tx:
-        known = directory(tx, ISSUER_DIRECTORY)
+        known = load_directory(tx, ISSUER_DIRECTORY)
         name = find_issuer(known, request.fields["issuer_ref"])
-        issuer = open_issuer(tx, name)
-        usage = default_usage(issuer.certificate)
+        issuer = load_issuer(tx, name)
+        usage = list_permitted_usages(issuer.certificate)
         after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request, usage)
         if request.has("manual_chain"):
             chain = _resolve_manual_chain(request.fields["manual_chain"], known, name)
@@ -107,9 +107,9 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-def _list_algorithms(issuer: OpenIssuer) -> list[str]:
+def _list_algorithms(issuer: LoadedIssuer) -> list[str]:
     """Return the signature algorithms that an issuer's key can use. A curve determines its hash."""
-    kind = kind_of(issuer.certificate.public_key())
+    kind = get_key_spec(issuer.certificate.public_key())
     if kind.type == "rsa":
         return [name for name in ALGORITHMS if "RSA" in name]
     return ["Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"]
@@ -137,9 +137,9 @@ def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> 
         given["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
         if algorithm and algorithm not in _ALGORITHM_NAMES:
             raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
-    if any(request.has(field) for field in (*LISTS, "enable_aia_url_templating")):
-        addresses = changed(issuer.addresses or Addresses(), request, "enable_aia_url_templating")
-        given["addresses"] = None if addresses == Addresses() else addresses
+    if any(request.has(field) for field in (*URL_LIST_NAMES, "enable_aia_url_templating")):
+        addresses = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
+        given["addresses"] = None if addresses == CertificateURLs() else addresses
     return msgspec.structs.replace(issuer, **given)
 
 
@@ -150,7 +150,7 @@ def _parse_usage(names: list[str]) -> tuple[str, ...]:
     return usage
 
 
-def _resolve_manual_chain(references: list[str], known: Directory, own_id: str) -> tuple[str, ...]:
+def _resolve_manual_chain(references: list[str], known: NameDirectory, own_id: str) -> tuple[str, ...]:
     """Return the ids of a manual chain. `self` is the issuer being changed, unless an issuer has that name."""
     chain = tuple(
         (known.find(reference) or own_id) if reference == "self" else find_issuer(known, reference)
@@ -164,12 +164,12 @@ def _resolve_manual_chain(references: list[str], known: Directory, own_id: str) 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
     """Delete an issuer. Its key and the certificates that it issued remain."""
     reference = request.fields["issuer_ref"]
-    name = engine.issuers().find(reference)
+    name = engine.get_issuer_directory().find(reference)
     if name is None:
         return None
     verified = await verify_signatures(engine, {}, [name])
     with engine.view.transaction() as tx:
-        name = find_issuer(directory(tx, ISSUER_DIRECTORY), reference)
+        name = find_issuer(load_directory(tx, ISSUER_DIRECTORY), reference)
         was_default = remove_issuer(tx, name)
         update_chains(tx, verified)
     await tx.commit()
@@ -184,9 +184,9 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 def remove_issuer(tx: Transaction, name: str) -> bool:
     """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
     tx.delete(ISSUERS + name)
-    was_default = drop_name(tx, ISSUER_DIRECTORY, name)
-    for other in directory(tx, ISSUER_DIRECTORY).names:
-        stored = open_issuer(tx, other).stored
+    was_default = remove_from_directory(tx, ISSUER_DIRECTORY, name)
+    for other in load_directory(tx, ISSUER_DIRECTORY).names:
+        stored = load_issuer(tx, other).stored
         if name in stored.manual_chain:
             chain = tuple(each for each in stored.manual_chain if each != name)
             put_issuer(tx, other, msgspec.structs.replace(stored, manual_chain=chain))
@@ -197,19 +197,19 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
     """Permanently delete all issuers and keys."""
     with engine.view.transaction() as tx:
         for folder, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
-            for name in directory(tx, path).names:
+            for name in load_directory(tx, path).names:
                 tx.delete(folder + name)
-            follows = directory(tx, path).follows_latest
-            tx.put(path, records.encode(Directory(follows_latest=follows)))
+            follows = load_directory(tx, path).follows_latest
+            tx.put(path, records.encode(NameDirectory(follows_latest=follows)))
     await tx.commit()
     return None
 
 
 async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of issuers. No token is required, so that relying parties can call this."""
-    known = engine.issuers()
-    names = known.page(*request.page)
-    found = {name: engine.issuer(name) for name in names}
+    known = engine.get_issuer_directory()
+    names = known.list_ids(*request.page)
+    found = {name: engine.get_issuer(name) for name in names}
     return listing(
         names,
         {
@@ -217,7 +217,7 @@ async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
                 "issuer_name": known.names[name],
                 "is_default": name == known.default,
                 "key_id": issuer.stored.key,
-                "serial_number": serial_text(issuer.certificate.serial_number),
+                "serial_number": format_serial(issuer.certificate.serial_number),
             }
             for name, issuer in found.items()
         },
@@ -226,10 +226,10 @@ async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer."""
-    return _describe_config(engine.issuers())
+    return _describe_config(engine.get_issuer_directory())
 
 
-def _describe_config(known: Directory) -> Response:
+def _describe_config(known: NameDirectory) -> Response:
     return Response(data={"default": known.default, "default_follows_latest_issuer": known.follows_latest})
 
 
@@ -237,7 +237,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Set the default issuer."""
     reference = str(request.get("default", ""))
     with engine.view.transaction() as tx:
-        known = directory(tx, ISSUER_DIRECTORY)
+        known = load_directory(tx, ISSUER_DIRECTORY)
         name = known.find(reference) if reference else known.default
         if name is None:
             raise BadRequest(
@@ -248,7 +248,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
         tx.put(ISSUER_DIRECTORY, records.encode(known))
     await tx.commit()
     response = _describe_config(known)
-    if name and not engine.issuer(name).stored.key:
+    if name and not engine.get_issuer(name).stored.key:
         response.warn(
             "This selected default issuer has no key associated with it. Some operations like issuing certificates and "
             "signing CRLs will be unavailable with the requested default issuer until a key is imported or the default "

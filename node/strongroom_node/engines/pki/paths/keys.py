@@ -6,26 +6,26 @@ import msgspec
 from cryptography import x509
 
 from strongroom_node.engines.pki import records, responses
-from strongroom_node.engines.pki.crl_publisher import publish_missing
+from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
 from strongroom_node.engines.pki.engine import (
     ISSUER_DIRECTORY,
     KEY_DIRECTORY,
     KEYS,
-    OpenKey,
+    LoadedKey,
     PKIEngine,
-    directory,
-    open_issuer,
+    load_directory,
+    load_issuer,
 )
 from strongroom_node.engines.pki.issuer_store import (
     add_key,
     check_name,
-    crl_sign_warnings,
-    drop_name,
+    list_crl_sign_warnings,
     put_issuer,
     put_name,
+    remove_from_directory,
 )
-from strongroom_node.engines.pki.pem_input import pem_text, select_block
-from strongroom_node.engines.pki.role_policy import KeyKind
+from strongroom_node.engines.pki.pem_input import require_pem_field, select_block
+from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
@@ -37,18 +37,18 @@ from strongroom_node.sdk.response import Response, build_empty_response, listing
 NO_KMS: Final = "keys of a KMS are not supported: make an internal key"
 
 
-def found_key(engine: PKIEngine, reference: str) -> tuple[str, OpenKey]:
+def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
     """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
-    name = engine.keys().find(reference)
-    key = None if name is None else engine.view.get_checked(KEYS + name, OpenKey)
+    name = engine.get_key_directory().find(reference)
+    key = None if name is None else engine.view.get_checked(KEYS + name, LoadedKey)
     if name is None or key is None:
         raise BadRequest(f"unable to find PKI key for reference: {reference[:64]}")
     return name, key
 
 
-def _describe_key(engine: PKIEngine, name: str, key: OpenKey) -> dict[str, Any]:
-    kind = keypair.kind_of(key.private)
-    return {"key_id": name, "key_name": engine.keys().names.get(name, ""), "key_type": kind.type}
+def _describe_key(engine: PKIEngine, name: str, key: LoadedKey) -> dict[str, Any]:
+    kind = keypair.get_key_spec(key.private)
+    return {"key_id": name, "key_name": engine.get_key_directory().names.get(name, ""), "key_type": kind.type}
 
 
 async def generate(engine: PKIEngine, request: Request) -> Response | None:
@@ -58,31 +58,31 @@ async def generate(engine: PKIEngine, request: Request) -> Response | None:
         raise BadRequest(NO_KMS)
     if exported not in {"internal", "exported"}:
         raise BadRequest('keys are generated as "internal" or "exported"')
-    kind = keypair.wanted_kind(request.get("key_type"), request.get("key_bits"))
+    kind = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
     if kind.type == "any":
         raise BadRequest("unknown key type any")
-    check_name(engine.keys(), KEY_DIRECTORY, request.get("key_name", ""))
+    check_name(engine.get_key_directory(), KEY_DIRECTORY, request.get("key_name", ""))
     engine.require_active()
-    private = await make_key(engine, kind)
+    private = await generate_private_key(engine, kind)
     with engine.view.transaction() as tx:
         added, _ = add_key(tx, private, request.get("key_name", ""))
     await tx.commit()
     data = {"key_id": added, "key_name": request.get("key_name", ""), "key_type": kind.type}
     if exported == "exported":
-        data["private_key"] = keypair.key_text(private, "") + "\n"
+        data["private_key"] = keypair.encode_key_pem(private, "") + "\n"
     return Response(data=data)
 
 
-async def make_key(engine: PKIEngine, kind: KeyKind) -> keypair.Private:
+async def generate_private_key(engine: PKIEngine, kind: KeySpec) -> keypair.PrivateKey:
     """Generate a private key, off the event loop for RSA."""
     if kind.type == "rsa":
-        return await engine.system.run_long(keypair.make, kind)
-    return await engine.together.run(keypair.make, kind)
+        return await engine.system.run_long(keypair.generate_key, kind)
+    return await engine.together.run(keypair.generate_key, kind)
 
 
-async def bring(engine: PKIEngine, request: Request) -> Response | None:
+async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     """Import a key."""
-    text = pem_text(request, "pem_bundle", "data for import")
+    text = require_pem_field(request, "pem_bundle", "data for import")
     select_block(text, "pem_bundle", keypair.PRIVATE_LABELS, "the key cannot be read")
     try:
         blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
@@ -90,14 +90,14 @@ async def bring(engine: PKIEngine, request: Request) -> Response | None:
         raise BadRequest(f"the key cannot be read: {error}") from None
     if len(blocks) != 1:
         raise BadRequest(f"only a single key can be present within the pem_bundle for importing, not {len(blocks)}")
-    private = await engine.system.run_blocking(keypair.read_private, blocks[0])
+    private = await engine.system.run_blocking(keypair.parse_ca_key, blocks[0])
     with engine.view.transaction() as tx:
         added, is_new = add_key(tx, private, request.get("key_name", ""))
-        name = directory(tx, KEY_DIRECTORY).names[added]
+        name = load_directory(tx, KEY_DIRECTORY).names[added]
     await tx.commit()
-    await publish_missing(engine)
-    response = Response(data={"key_id": added, "key_name": name, "key_type": keypair.kind_of(private).type})
-    response.warnings += crl_sign_warnings(engine, {added})
+    await publish_missing_crls(engine)
+    response = Response(data={"key_id": added, "key_name": name, "key_type": keypair.get_key_spec(private).type})
+    response.warnings += list_crl_sign_warnings(engine, {added})
     if not is_new:
         response.warn("Key already imported, use key/ endpoint to update name.")
     return response
@@ -105,7 +105,7 @@ async def bring(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return a key's metadata. The private key is never returned."""
-    name, key = found_key(engine, request.fields["key_ref"])
+    name, key = resolve_key(engine, request.fields["key_ref"])
     public: Any = key.private.public_key()
     identifier = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")
     return Response(data={**_describe_key(engine, name, key), "subject_key_id": identifier})
@@ -113,7 +113,7 @@ async def read(engine: PKIEngine, request: Request) -> Response | None:
 
 async def rename(engine: PKIEngine, request: Request) -> Response | None:
     """Rename a key."""
-    name, key = found_key(engine, request.fields["key_ref"])
+    name, key = resolve_key(engine, request.fields["key_ref"])
     with engine.view.transaction() as tx:
         if request.has("key_name"):
             put_name(tx, KEY_DIRECTORY, name, request.fields["key_name"])
@@ -123,14 +123,14 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
 
 async def delete(engine: PKIEngine, request: Request) -> Response | None:
     """Permanently delete a key. Its issuers remain, but can no longer sign."""
-    name = engine.keys().find(request.fields["key_ref"])
+    name = engine.get_key_directory().find(request.fields["key_ref"])
     if name is None:
         return None
     with engine.view.transaction() as tx:
         tx.delete(KEYS + name)
-        was_default = drop_name(tx, KEY_DIRECTORY, name)
-        for found in directory(tx, ISSUER_DIRECTORY).names:
-            if (issuer := open_issuer(tx, found).stored).key == name:
+        was_default = remove_from_directory(tx, KEY_DIRECTORY, name)
+        for found in load_directory(tx, ISSUER_DIRECTORY).names:
+            if (issuer := load_issuer(tx, found).stored).key == name:
                 put_issuer(tx, found, msgspec.structs.replace(issuer, key=""))
     await tx.commit()
     if was_default:
@@ -143,8 +143,8 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 
 async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of keys."""
-    known = engine.keys()
-    names = known.page(*request.page)
+    known = engine.get_key_directory()
+    names = known.list_ids(*request.page)
     return listing(
         names, {name: {"key_name": known.names[name], "is_default": name == known.default} for name in names}
     )
@@ -152,7 +152,7 @@ async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default key."""
-    return Response(data={"default": engine.keys().default})
+    return Response(data={"default": engine.get_key_directory().default})
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
@@ -160,9 +160,9 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     reference = str(request.get("default", ""))
     if not reference:
         raise BadRequest("Invalid key specification; must be non-empty and can't be 'default'")
-    name, _ = found_key(engine, reference)
+    name, _ = resolve_key(engine, reference)
     with engine.view.transaction() as tx:
-        known = msgspec.structs.replace(directory(tx, KEY_DIRECTORY), default=name)
+        known = msgspec.structs.replace(load_directory(tx, KEY_DIRECTORY), default=name)
         tx.put(KEY_DIRECTORY, records.encode(known))
     await tx.commit()
     return Response(data={"default": name})
@@ -184,7 +184,7 @@ PATHS = (
     Path(
         "keys/import",
         fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},
-        update=bring,
+        update=import_key,
         answer=responses.KEY,
         help="Import a key.",
     ),

@@ -7,11 +7,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.crl_publisher import REVOKED, Lister, find_lister
-from strongroom_node.engines.pki.engine import OpenIssuer, PKIEngine
-from strongroom_node.engines.pki.records import Revoked
-from strongroom_node.engines.pki.x509.serials import serial_key
-from strongroom_node.engines.pki.x509.signer import moment, signing_options
+from strongroom_node.engines.pki.crl_publisher import REVOKED, RevocationSigner, find_revocation_signer
+from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.x509.serials import format_serial_key
+from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.durations import parse_duration
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
@@ -20,13 +20,13 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 
-TYPE: Final = "application/ocsp-response"
-QUESTION_TYPE: Final = "application/ocsp-request"
+RESPONSE_CONTENT_TYPE: Final = "application/ocsp-response"
+REQUEST_CONTENT_TYPE: Final = "application/ocsp-request"
 REQUEST_BYTES_MAX: Final = 2 << 10
 """Maximum request size. A request for one certificate is 80 bytes, or 120 with a nonce."""
 NONCE_BYTES_MAX: Final = 128
 """RFC 9654, section 2.1. The CA key signs the nonce, and chosen-prefix collisions need room for chosen bytes."""
-KEPT_MAX: Final = 5_000
+CACHE_ENTRIES_MAX: Final = 5_000
 """Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
 
 _REASONS: Final = {
@@ -45,27 +45,27 @@ _STATUS: Final = {
 }
 
 
-class Kept(NamedTuple):
+class CachedOCSPResponse(NamedTuple):
     """A cached response with its inputs. It is reused up to `until`, as long as the inputs are unchanged."""
 
     until: int
-    issuer: OpenIssuer
-    known: Revoked | None
+    issuer: LoadedIssuer
+    known: RevocationRecord | None
     expiry: str
     answer: bytes
 
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
     answer = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    return Response(raw=EncodedResponse(_STATUS[status], answer, TYPE))
+    return Response(raw=EncodedResponse(_STATUS[status], answer, RESPONSE_CONTENT_TYPE))
 
 
-async def answer_post(engine: PKIEngine, request: Request) -> Response | None:
+async def handle_post(engine: PKIEngine, request: Request) -> Response | None:
     """Handle an OCSP request in a POST body."""
     return await _handle_request(engine, request.body)
 
 
-async def answer_get(engine: PKIEngine, request: Request) -> Response | None:
+async def handle_get(engine: PKIEngine, request: Request) -> Response | None:
     """Handle a base64 OCSP request in the URL."""
     try:
         return await _handle_request(engine, decode_base64(request.fields["req"]))
@@ -74,7 +74,7 @@ async def answer_get(engine: PKIEngine, request: Request) -> Response | None:
 
 
 async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
-    config, now = engine.list_config(), engine.now()
+    config, now = engine.get_crl_config(), engine.now()
     if config.ocsp_disable:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
@@ -85,22 +85,22 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or asked.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
-    known = engine.view.get_checked(REVOKED + serial_key(asked.serial_number), records.decode_revoked)
-    if known is not None and known.authority != issuer.authority:
+    known = engine.view.get_checked(REVOKED + format_serial_key(asked.serial_number), records.decode_revoked)
+    if known is not None and known.authority != issuer.ca_id:
         known = None
     kept = engine.answers.get(raw)
     if kept is not None and kept[1:4] == (issuer, known, config.ocsp_expiry) and now <= kept.until:
-        return Response(raw=EncodedResponse(200, kept.answer, TYPE))
+        return Response(raw=EncodedResponse(200, kept.answer, RESPONSE_CONTENT_TYPE))
     expiry = int(parse_duration(config.ocsp_expiry))
-    lister = find_lister(engine, issuer.authority, "ocsp-signing")
+    lister = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
     if lister is None:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     answer = await engine.run(lister.signer.private, _sign_response, asked, nonce, known, lister, issuer, now, expiry)
     if nonce is None:
-        if len(engine.answers) >= KEPT_MAX:
+        if len(engine.answers) >= CACHE_ENTRIES_MAX:
             engine.answers.clear()
-        engine.answers[raw] = Kept(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
-    return Response(raw=EncodedResponse(200, answer, TYPE))
+        engine.answers[raw] = CachedOCSPResponse(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
+    return Response(raw=EncodedResponse(200, answer, RESPONSE_CONTENT_TYPE))
 
 
 def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
@@ -111,11 +111,11 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
     return nonce
 
 
-def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | None:
+def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> LoadedIssuer | None:
     """Find the issuer that matches the request's issuer name hash and issuer key hash."""
-    for name in engine.issuers().names:
-        issuer = engine.issuer(name)
-        if issuer.hashes(asked.hash_algorithm) == (asked.issuer_name_hash, asked.issuer_key_hash):
+    for name in engine.get_issuer_directory().names:
+        issuer = engine.get_issuer(name)
+        if issuer.compute_ocsp_hashes(asked.hash_algorithm) == (asked.issuer_name_hash, asked.issuer_key_hash):
             return issuer
     return None
 
@@ -123,9 +123,9 @@ def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> OpenIssuer | Non
 def _sign_response(
     asked: ocsp.OCSPRequest,
     nonce: x509.OCSPNonce | None,
-    known: Revoked | None,
-    lister: Lister,
-    issuer: OpenIssuer,
+    known: RevocationRecord | None,
+    lister: RevocationSigner,
+    issuer: LoadedIssuer,
     now: int,
     expiry: int,
 ) -> bytes:
@@ -136,25 +136,25 @@ def _sign_response(
         serial_number=asked.serial_number,
         algorithm=asked.hash_algorithm,
         cert_status=ocsp.OCSPCertStatus.GOOD if known is None else ocsp.OCSPCertStatus.REVOKED,
-        this_update=moment(now),
-        next_update=moment(now + expiry) if expiry else None,
-        revocation_time=None if known is None else moment(known.time),
+        this_update=to_datetime(now),
+        next_update=to_datetime(now + expiry) if expiry else None,
+        revocation_time=None if known is None else to_datetime(known.time),
         revocation_reason=None if known is None else _REASONS.get(known.reason),
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
     if nonce is not None:
         builder = builder.add_extension(nonce, critical=False)
     private: Any = lister.signer.private
-    return builder.sign(private, signing_options(private, lister.way)["algorithm"]).public_bytes(Encoding.DER)
+    return builder.sign(private, build_signing_options(private, lister.way)["algorithm"]).public_bytes(Encoding.DER)
 
 
 PATHS = (
     *(
         Path(
             pattern,
-            update=answer_post,
+            update=handle_post,
             unauthenticated=True,
-            bodies=frozenset({QUESTION_TYPE}),
+            bodies=frozenset({REQUEST_CONTENT_TYPE}),
             where=Where.ANY,
             help="Answer an OCSP request.",
         )
@@ -164,7 +164,7 @@ PATHS = (
         Path(
             pattern,
             fields={"req": Text("The request in base64.")},
-            read=answer_get,
+            read=handle_get,
             unauthenticated=True,
             verbatim=True,
             help="Answer an OCSP request in a URL.",

@@ -9,16 +9,16 @@ from typing import Any, Final
 from cryptography import x509
 
 from strongroom_node.engines.pki import responses
-from strongroom_node.engines.pki.crl_publisher import Lister, lister_of
+from strongroom_node.engines.pki.crl_publisher import RevocationSigner, get_revocation_signer
 from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.paths.crl import LABEL
 from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import ISSUER_FIELD
-from strongroom_node.engines.pki.x509.der import SEQUENCE, bits, element, part, replace_part
-from strongroom_node.engines.pki.x509.serials import read_serial, serial_text
-from strongroom_node.engines.pki.x509.signer import moment, signing_options
-from strongroom_node.engines.pki.x509.validity import Refused, read_moment, shown_moment
+from strongroom_node.engines.pki.x509.der import SEQUENCE, encode_bit_string, encode_element, get_member, replace_member
+from strongroom_node.engines.pki.x509.serials import format_serial, parse_serial
+from strongroom_node.engines.pki.x509.signer import build_signing_options, to_datetime
+from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.certificates import UNREADABLE, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64, encode_base64
@@ -31,7 +31,7 @@ from strongroom_node.sdk.response import Response
 ENTRIES_MAX: Final = 100_000
 """Maximum entries per CRL. That many take more than a second in a thread."""
 
-Entries = dict[int, x509.RevokedCertificate]
+CRLEntries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
 
 _OURS: Final = frozenset(
@@ -40,15 +40,15 @@ _OURS: Final = frozenset(
 )
 
 
-async def resign(engine: PKIEngine, request: Request) -> Response | None:
+async def resign_crls(engine: PKIEngine, request: Request) -> Response | None:
     """Merge several CRLs, all signed by the issuer's key, into one newly signed CRL."""
-    issuer = engine.issuer(engine.find_issuer(request.fields["issuer_ref"])).certificate
+    issuer = engine.get_issuer(engine.find_issuer(request.fields["issuer_ref"])).certificate
     return await _handle_signing_request(engine, request, _merge_crls, issuer, request.get("crls") or [])
 
 
-def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensions, list[str]]:
+def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries, Extensions, list[str]]:
     """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
-    found: Entries = {}
+    found: CRLEntries = {}
     warnings = []
     for number, text in enumerate(texts):
         select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
@@ -65,7 +65,7 @@ def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensi
         for entry in entries:
             known = found.setdefault(entry.serial_number, entry)
             if known.revocation_date_utc != entry.revocation_date_utc:
-                shown = serial_text(entry.serial_number)
+                shown = format_serial(entry.serial_number)
                 warnings.append(
                     f"Duplicate serial {shown} with different revocation times detected, using oldest revocation time"
                 )
@@ -73,32 +73,32 @@ def _merge_crls(issuer: Certificate, texts: list[str]) -> tuple[Entries, Extensi
     return found, [], warnings
 
 
-async def sign(engine: PKIEngine, request: Request) -> Response | None:
+async def sign_revocation_list(engine: PKIEngine, request: Request) -> Response | None:
     """Sign a CRL with arbitrary entries and extensions from the request."""
     return await _handle_signing_request(
         engine, request, _parse_entries, request.get("revoked_certs"), request.get("extensions")
     )
 
 
-def _parse_entries(certificates: object, more: object) -> tuple[Entries, Extensions, list[str]]:
+def _parse_entries(certificates: object, more: object) -> tuple[CRLEntries, Extensions, list[str]]:
     """Parse the CRL entries and extensions of a request. Raises BadRequest."""
-    found: Entries = {}
+    found: CRLEntries = {}
     given = _require_objects(certificates, "revoked_certs")
     _check_entry_count(len(given))
     for number, each in enumerate(given):
-        serial = read_serial(str(each.get("serial_number", "")))
+        serial = parse_serial(str(each.get("serial_number", "")))
         if serial is None:
             raise BadRequest(f"failed parsing serial_number from entry {number}: it has up to 40 hexadecimal digits")
         if serial in found:
-            raise BadRequest(f"duplicate serial number: {serial_text(serial)}, entry {number}")
+            raise BadRequest(f"duplicate serial number: {format_serial(serial)}, entry {number}")
         time = each.get("revocation_time", "")
         try:
-            text = shown_moment(time) if isinstance(time, int) else str(time)
-            seconds = read_moment(text, "revocation_time")  # the library fails on years before 1950
+            text = format_timestamp(time) if isinstance(time, int) else str(time)
+            seconds = parse_timestamp(text, "revocation_time")  # the library fails on years before 1950
             found[serial] = x509.RevokedCertificateBuilder(
-                serial, moment(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
+                serial, to_datetime(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
             ).build()
-        except Refused as refused:
+        except IssuanceRejected as refused:
             raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
         except (ValueError, OverflowError, OSError) as error:
             raise BadRequest(f"entry {number} cannot be written: {error}") from None
@@ -137,7 +137,7 @@ def _check_entry_count(length: int) -> None:
 
 
 async def _handle_signing_request(
-    engine: PKIEngine, request: Request, read: Callable[..., tuple[Entries, Extensions, list[str]]], *given: object
+    engine: PKIEngine, request: Request, read: Callable[..., tuple[CRLEntries, Extensions, list[str]]], *given: object
 ) -> Response:
     """Validate the common fields, then read the entries and sign the CRL off the event loop."""
     form = str(request.get("format")).lower()
@@ -154,7 +154,7 @@ async def _handle_signing_request(
         raise BadRequest(f"invalid value for next_update: {error}") from None
     if seconds <= 0:
         raise BadRequest("next_update parameter must be greater than 0")
-    lister = lister_of(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
+    lister = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
     fixed: list[x509.ExtensionType] = [lister.signer.key_id, x509.CRLNumber(number)]
     if base >= 0:
         fixed.append(x509.DeltaCRLIndicator(base))
@@ -166,23 +166,25 @@ async def _handle_signing_request(
 
 
 def _sign_crl(
-    lister: Lister,
+    lister: RevocationSigner,
     fixed: list[x509.ExtensionType],
     times: tuple[int, int],
-    read: Callable[..., tuple[Entries, Extensions, list[str]]],
+    read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
     given: tuple[object, ...],
 ) -> tuple[bytes, list[str]]:
     """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
     entries, more, warnings = read(*given)
     extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
-    begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)
+    begins, ends = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateRevocationListBuilder(
         x509.Name([]), begins, ends, [*extensions, *more], list(entries.values())
     )
     private: Any = lister.signer.private
-    template = builder.sign(private, **signing_options(private, lister.way)).tbs_certlist_bytes
-    body = replace_part(template, ISSUER_FIELD, lister.signer.name.public_bytes())
-    return element(SEQUENCE, body + part(body, 1) + bits(lister.signer.sign(body, lister.way))), warnings
+    template = builder.sign(private, **build_signing_options(private, lister.way)).tbs_certlist_bytes
+    body = replace_member(template, ISSUER_FIELD, lister.signer.name.public_bytes())
+    return encode_element(
+        SEQUENCE, body + get_member(body, 1) + encode_bit_string(lister.signer.sign(body, lister.way))
+    ), warnings
 
 
 _COMMON: Final[dict[str, Field]] = {
@@ -200,7 +202,7 @@ PATHS = (
             **_COMMON,
             "crls": StringList("Lists in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
         },
-        update=resign,
+        update=resign_crls,
         where=Where.ANY,
         answer=responses.CRL,
         help="Combine revocation lists of several clusters.",
@@ -216,7 +218,7 @@ PATHS = (
             ),
             "extensions": AnyValue("Further extensions of the list: id, critical, and value in base64."),
         },
-        update=sign,
+        update=sign_revocation_list,
         where=Where.ANY,
         answer=responses.CRL,
         help="Sign a revocation list with any entries.",

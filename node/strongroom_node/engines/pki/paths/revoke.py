@@ -6,29 +6,35 @@ import msgspec
 import structlog
 
 from strongroom_node.engines.pki import records, responses
-from strongroom_node.engines.pki.crl_publisher import REVOKED, find_lister, new_key, publish_with, put_new
+from strongroom_node.engines.pki.crl_publisher import (
+    REVOKED,
+    build_pending_key,
+    find_revocation_signer,
+    publish_if_pending,
+    put_pending_entry,
+)
 from strongroom_node.engines.pki.engine import (
     CERTIFICATES,
     ISSUER_DIRECTORY,
     ISSUING,
-    OpenIssuer,
+    LoadedIssuer,
     PKIEngine,
-    directory,
     find_issuer,
-    open_issuer,
+    load_directory,
+    load_issuer,
 )
-from strongroom_node.engines.pki.inventory import entries_of, names_of, put_certificate
+from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN, has_crl_sign, put_issuer
 from strongroom_node.engines.pki.paths.issuers import describe_issuer
-from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, pem_text, select_block
-from strongroom_node.engines.pki.records import Revoked
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_field, select_block
+from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509 import keypair
-from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
-from strongroom_node.engines.pki.x509.crl_builder import entry
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
+from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.der import DERInvalid
-from strongroom_node.engines.pki.x509.serials import read_serial, serial_key, serial_text
-from strongroom_node.engines.pki.x509.signer import issued
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key, parse_serial
+from strongroom_node.engines.pki.x509.signer import to_issued_certificate
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
@@ -40,15 +46,15 @@ from strongroom_storage.transaction import Transaction
 
 _KEY_REQUIRED: Final = "Must have private key to revoke via the /revoke-with-key path"
 _NO_KEY: Final = "provided private key does not match certificate's public key"
-_HAS_ENDED: Final = (
+_ALREADY_EXPIRED: Final = (
     "certificate with serial {} already expired; refusing to add to CRL. Enable 'AllowExpiredCertRevocation' to allow "
     "revoking expired certificates."
 )
-_SAME_NUMBER: Final = (
+_SERIAL_CONFLICT: Final = (
     "a certificate of another authority with the same serial number is revoked already, and a mount keeps one "
     "revocation for each number: this one is not revoked; import its issuer into a mount of its own"
 )
-_NO_LIST: Final = (
+_NO_CRL: Final = (
     "The certificate is revoked, and OCSP says so, but no issuer of its authority may sign a revocation list."
 )
 
@@ -78,7 +84,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         if text := request.get("private_key", ""):
             select_block(text, "private_key", keypair.PRIVATE_LABELS, _KEY_REQUIRED)
         raise BadRequest(f"{_KEY_REQUIRED}.")
-    private = keypair.parse_private(blocks[0])
+    private = keypair.parse_private_key(blocks[0])
     try:
         is_same_key = private.public_key() == certificate.public_key()
     except DERInvalid:
@@ -90,7 +96,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     return await revoke_certificate(engine, certificate, issuer)
 
 
-async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certificate, str]:
+async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[ParsedCertificate, str]:
     """Return the certificate that a request names, and the id of its issuer. Raises BadRequest."""
     number, text = str(request.get("serial_number", "")), str(request.get("certificate", ""))
     if not number and not text:
@@ -98,12 +104,12 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certif
     if number and text:
         raise BadRequest("Must provide either the certificate or the serial to revoke; not both.")
     if number:
-        serial = read_serial(number)
-        found = None if serial is None else find_stored(engine, serial)
+        serial = parse_serial(number)
+        found = None if serial is None else find_stored_certificate(engine, serial)
         if found is None:
             raise BadRequest(f"certificate with serial {number[:64]} not found.")
         return found
-    text = pem_text(request, "certificate", "certificate data")
+    text = require_pem_field(request, "certificate", "certificate data")
     block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
     try:
         certificate = await engine.system.run_blocking(parse_certificate, block.der)
@@ -112,19 +118,19 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Certif
     return certificate, await _find_signing_issuer(engine, certificate)
 
 
-def find_stored(engine: PKIEngine, serial: int) -> tuple[Certificate, str] | None:
+def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCertificate, str] | None:
     """Return the stored certificate with this serial number and the ID of its issuer, or None."""
-    packed = engine.view.get(CERTIFICATES + serial_key(serial))
+    packed = engine.view.get(CERTIFICATES + format_serial_key(serial))
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
-    certificate = Certificate(stored.certificate)
+    certificate = ParsedCertificate(stored.certificate)
     return certificate, stored.issuer
 
 
-async def _find_signing_issuer(engine: PKIEngine, certificate: Certificate) -> str:
+async def _find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate) -> str:
     """Return the id of the issuer that signed a certificate. Raises IssuerMissing if the mount has none."""
-    issuers = {name: engine.issuer(name).certificate for name in engine.issuers().names}
+    issuers = {name: engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}
     # In a thread, because all issuers of a mount may have the same subject.
     signers = (name for name, issuer in issuers.items() if certificate.is_signed_by(issuer))
     if name := await engine.system.run_blocking(next, signers, ""):
@@ -136,15 +142,17 @@ async def _find_signing_issuer(engine: PKIEngine, certificate: Certificate) -> s
 
 
 async def revoke_certificate(
-    engine: PKIEngine, certificate: Certificate, issuer: str, reason: int = 0
+    engine: PKIEngine, certificate: ParsedCertificate, issuer: str, reason: int = 0
 ) -> Response | None:
     """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
-    serial, config, now = serial_key(certificate.serial_number), engine.list_config(), engine.now()
+    serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
     ends = int(certificate.not_valid_after_utc.timestamp())
     # A deleted issuer's certificates are revoked by another issuer of the same CA.
-    signer_id = issuer if issuer in engine.issuers().names else await _find_signing_issuer(engine, certificate)
-    signer = engine.issuer(signer_id)
-    if certificate in {engine.issuer(name).certificate for name in engine.issuers().names}:
+    signer_id = (
+        issuer if issuer in engine.get_issuer_directory().names else await _find_signing_issuer(engine, certificate)
+    )
+    signer = engine.get_issuer(signer_id)
+    if certificate in {engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}:
         raise BadRequest(
             f"adding issuer (id: {issuer}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
         )
@@ -152,27 +160,32 @@ async def revoke_certificate(
         known = tx.get_checked(REVOKED + serial, records.decode_revoked)
         if known is None:
             if ends < now and not config.allow_expired_cert_revocation:
-                return Response(warnings=[_HAS_ENDED.format(serial_text(certificate.serial_number))])
-            known = Revoked(authority=signer.authority, time=now, ends=ends, issuer=issuer, reason=reason)
+                return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
+            known = RevocationRecord(authority=signer.ca_id, time=now, ends=ends, issuer=issuer, reason=reason)
             _record_revocation(tx, certificate.serial_number, known)
             if tx.get(CERTIFICATES + serial) is None:
-                put_certificate(tx, entries_of(issued(certificate), issuer, names_of(certificate)))
-        elif known.authority != signer.authority:
-            raise BadRequest(_SAME_NUMBER)
+                put_certificate(
+                    tx,
+                    build_storage_entries(
+                        to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
+                    ),
+                )
+        elif known.authority != signer.ca_id:
+            raise BadRequest(_SERIAL_CONFLICT)
     await tx.commit()
-    response = Response(data={**revocation(known), "state": "revoked"})
-    if not await _ensure_on_crl(engine, signer.authority, ends, serial):
-        response.warn(_NO_LIST)
+    response = Response(data={**describe_revocation(known), "state": "revoked"})
+    if not await _ensure_on_crl(engine, signer.ca_id, ends, serial):
+        response.warn(_NO_CRL)
     if not has_crl_sign(signer.certificate):
         response.warn(NO_CRL_SIGN.format(signer_id))
     return response
 
 
-def _record_revocation(tx: Transaction, number: int, known: Revoked) -> None:
+def _record_revocation(tx: Transaction, number: int, known: RevocationRecord) -> None:
     """Store a revocation under its serial number, and as a pending entry for the next CRL."""
-    serial = serial_key(number)
+    serial = format_serial_key(number)
     tx.put(REVOKED + serial, records.encode(known))
-    put_new(tx, known.authority, known.ends, serial, entry(number, known.time, known.reason))
+    put_pending_entry(tx, known.authority, known.ends, serial, encode_entry(number, known.time, known.reason))
 
 
 async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
@@ -181,26 +194,26 @@ async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: s
     This also runs for a repeated revocation: the first request may have failed, or its node may have stopped, before
     the CRL was rebuilt.
     """
-    key = new_key(authority, ends, serial)
-    if engine.list_config().auto_rebuild or not engine.view.index_of(key):
+    key = build_pending_key(authority, ends, serial)
+    if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):
         return True
-    if find_lister(engine, authority) is None:
+    if find_revocation_signer(engine, authority) is None:
         return False
-    await publish_with(engine, authority, key)
+    await publish_if_pending(engine, authority, key)
     return True
 
 
-def revocation(known: Revoked) -> dict[str, Any]:
+def describe_revocation(known: RevocationRecord) -> dict[str, Any]:
     """Return the revocation time fields of a response."""
-    return {"revocation_time": known.time, "revocation_time_rfc3339": shown_moment(known.time)}
+    return {"revocation_time": known.time, "revocation_time_rfc3339": format_timestamp(known.time)}
 
 
 async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke an issuer: it can no longer issue, and its parent CA lists it on a CRL if that CA is in this mount."""
     with engine.view.transaction() as tx:
-        known = directory(tx, ISSUER_DIRECTORY)
+        known = load_directory(tx, ISSUER_DIRECTORY)
         name = find_issuer(known, request.fields["issuer_ref"])
-        issuer = open_issuer(tx, name)
+        issuer = load_issuer(tx, name)
         revoked = issuer.stored.revoked or engine.now()
         if not issuer.stored.revoked:
             usage = tuple(each for each in issuer.stored.usage if each != ISSUING)
@@ -208,35 +221,35 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         above, warnings = _revoke_with_parent(tx, issuer, revoked)
     await tx.commit()
     if above:
-        await _ensure_on_crl(engine, above, issuer.ends, serial_key(issuer.certificate.serial_number))
+        await _ensure_on_crl(engine, above, issuer.ends, format_serial_key(issuer.certificate.serial_number))
     return Response(data=describe_issuer(engine, name), warnings=warnings)
 
 
-def _revoke_with_parent(tx: Transaction, issuer: OpenIssuer, now: int) -> tuple[str, list[str]]:
+def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tuple[str, list[str]]:
     """Record an issuer's revocation with its parent CA. Return that CA's ID ("" if not possible) and warnings."""
     if len(issuer.stored.chain) < 2:
         return "", ["The authority that signed this issuer is not here: ask it to revoke the certificate."]
     signer, serial = issuer.stored.chain[1], issuer.certificate.serial_number
-    authority = open_issuer(tx, signer).authority
-    before = tx.get_checked(REVOKED + serial_key(serial), records.decode_revoked)
+    authority = load_issuer(tx, signer).ca_id
+    before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
     if before is None:
-        _record_revocation(tx, serial, Revoked(authority=authority, time=now, ends=issuer.ends, issuer=signer))
+        _record_revocation(tx, serial, RevocationRecord(authority=authority, time=now, ends=issuer.ends, issuer=signer))
     elif before.authority != authority:
-        return "", [_SAME_NUMBER]
+        return "", [_SERIAL_CONFLICT]
     return authority, []
 
 
 async def revoke_lease(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke the certificate of a lease, unless it has expired or its CA was deleted."""
-    serial = read_serial(str(request.secret_data.get("serial_number", "")))
-    stored = None if serial is None else find_stored(engine, serial)
+    serial = parse_serial(str(request.secret_data.get("serial_number", "")))
+    stored = None if serial is None else find_stored_certificate(engine, serial)
     if stored is None or int(stored[0].not_valid_after_utc.timestamp()) <= engine.now():
         return None
     try:
         await revoke_certificate(engine, *stored)
     except IssuerMissing:
         # No CRL can list the certificate, and a lease that cannot be revoked would block the unmount.
-        serial_number = serial_text(stored[0].serial_number)
+        serial_number = format_serial(stored[0].serial_number)
         _log.warning("leased certificate not revoked, its issuer was deleted", serial_number=serial_number)
     return None
 

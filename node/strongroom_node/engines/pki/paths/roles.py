@@ -8,11 +8,16 @@ import msgspec
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import read_other
-from strongroom_node.engines.pki.x509.keypair import HASHES, wanted_hash_bits, wanted_kind
+from strongroom_node.engines.pki.role_policy import parse_other_san
+from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
 from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
-from strongroom_node.engines.pki.x509.policies import Policies, read_oid, read_policy
-from strongroom_node.engines.pki.x509.validity import NOT_AFTER_BOUNDS, NOT_BEFORE_BOUNDS, Refused, read_moment
+from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
+from strongroom_node.engines.pki.x509.validity import (
+    NOT_AFTER_BOUNDS,
+    NOT_BEFORE_BOUNDS,
+    IssuanceRejected,
+    parse_timestamp,
+)
 from strongroom_node.sdk.cidr import parse_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
@@ -40,7 +45,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
 
 def describe_role(role: Role) -> dict[str, Any]:
     """Return a role as it was written."""
-    data = records.shown(role)
+    data = records.describe_record(role)
     data["key_bits"] = data.pop("unused_key_bits") or role.key_bits
     return data
 
@@ -53,7 +58,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
     changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
     if request.has("key_type"):
         changes["key_bits"] = request.get("key_bits", 0)
-        changes["signature_bits"] = request.get("signature_bits", wanted_hash_bits(request.fields["key_type"], 0))
+        changes["signature_bits"] = request.get("signature_bits", validate_hash_bits(request.fields["key_type"], 0))
     else:
         changes["key_bits"] = request.get("key_bits", role.unused_key_bits or role.key_bits)
     if request.has("not_before_bound") and not request.has("allow_backdating"):
@@ -62,7 +67,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
 
 
 def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> None:
-    if engine.issuers().find(role.issuer_ref) is None:
+    if engine.get_issuer_directory().find(role.issuer_ref) is None:
         response.warn(
             "Issuing Certificate was set to default, but no default issuing certificate (configurable at "
             "/config/issuers) is currently set"
@@ -81,11 +86,11 @@ def validate_role(role: Role) -> Role:
         raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
     if role.ttl > role.max_ttl > 0:
         raise BadRequest('"ttl" value must be less than "max_ttl" value')
-    kind, hash_bits = wanted_kind(role.key_type, role.key_bits), role.signature_bits
+    kind, hash_bits = parse_key_spec(role.key_type, role.key_bits), role.signature_bits
     for text in role.ext_key_usage_oids:
-        read_oid(text)
+        parse_oid(text)
     for text in role.policy_identifiers:
-        read_policy(text)
+        parse_policy(text)
     _check_other_sans(role)
     _check_times(role)
     if any(len(country) != 2 for country in role.country):
@@ -94,7 +99,7 @@ def validate_role(role: Role) -> Role:
         role,
         key_bits=kind.bits,
         unused_key_bits=0 if kind.bits else role.key_bits,
-        signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else wanted_hash_bits(kind.type, hash_bits),
+        signature_bits=hash_bits if hash_bits == 0 or hash_bits in HASHES else validate_hash_bits(kind.type, hash_bits),
         generate_lease=role.generate_lease and not role.no_store,
         issuer_ref=role.issuer_ref or "default",
         cn_validations=_parse_cn_validations(role.cn_validations),
@@ -107,7 +112,7 @@ def _check_other_sans(role: Role) -> None:
         return
     try:
         for text in role.allowed_other_sans:
-            read_other(text)
+            parse_other_san(text)
     except NameInvalid as error:
         raise BadRequest(f"error parsing allowed_other_sans: {error}") from None
 
@@ -121,8 +126,8 @@ def _check_times(role: Role) -> None:
     try:
         for field, text in moments.items():
             if text:
-                read_moment(text, field)
-    except Refused as refused:
+                parse_timestamp(text, field)
+    except IssuanceRejected as refused:
         raise BadRequest(refused.refusal.text) from None
 
 
@@ -192,7 +197,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "key_usage": StringList("What keys are for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
     "ext_key_usage": StringList("What else certificates are for, by name."),
     "ext_key_usage_oids": StringList("What else certificates are for, by OID."),
-    "policy_identifiers": Policies("OIDs of policies, or objects with `oid`, `notice` and `cps`."),
+    "policy_identifiers": PolicyListField("OIDs of policies, or objects with `oid`, `notice` and `cps`."),
     "basic_constraints_valid_for_non_ca": Bool("Whether certificates say that they are no authority's."),
     # --- subject
     "organization": StringList("O of the subject."),

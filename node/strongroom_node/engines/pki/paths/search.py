@@ -8,11 +8,11 @@ from cryptography import x509
 from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
-from strongroom_node.engines.pki.inventory import ENDS, NAMES, name_folder, names_of
-from strongroom_node.engines.pki.x509.certificate import Certificate
-from strongroom_node.engines.pki.x509.name_syntax import is_host, read_address
-from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, read_serial, serial_key, serial_text
-from strongroom_node.engines.pki.x509.validity import Refused, read_moment, shown_moment
+from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX, build_name_prefix, extract_indexed_names
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
+from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, format_serial, format_serial_key, parse_serial
+from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Path
@@ -23,7 +23,7 @@ LIST_MAX: Final = 50_000
 """Maximum serial numbers per response: 3 MB."""
 DETAILS_MAX: Final = 1_000
 """Maximum certificates described per response, and maximum index entries scanned per search page."""
-WALK_MAX: Final = 128
+SCAN_KEYS_MAX: Final = 128
 """Index entries read at a time, which is enough for most pages."""
 SUCCESSORS_MAX: Final = 100
 """Maximum later certificates that are examined for a name, latest first."""
@@ -43,7 +43,7 @@ async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     """List the stored certificates like `certs`, with the details of each."""
     response = _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
-    details = {text: _load_details(engine, serial_key(read_serial(text) or 0)) for text in serials}
+    details = {text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) for text in serials}
     if response is not None and details:
         response.data = {"keys": serials, "key_info": {text: found for text, found in details.items() if found}}
     return response
@@ -51,15 +51,15 @@ async def list_details(engine: PKIEngine, request: Request) -> Response | None:
 
 def _list_serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Response | None:
     after, limit = request.page
-    start = read_serial(after) if after else None
+    start = parse_serial(after) if after else None
     if after and start is None:
         raise BadRequest("after is no serial number")
     wanted = most if limit < 0 else min(limit, most)
-    keys = engine.view.list_page(folder, "" if start is None else serial_key(start), wanted + 1)
-    response = listing([serial_text(int(key, 16)) for key in keys[:wanted]])
+    keys = engine.view.list_page(folder, "" if start is None else format_serial_key(start), wanted + 1)
+    response = listing([format_serial(int(key, 16)) for key in keys[:wanted]])
     if response is not None and len(keys) > wanted and wanted == most:
         response.warn(
-            f"these are the first {most}: ask for the rest with after={serial_text(int(keys[wanted - 1], 16))}"
+            f"these are the first {most}: ask for the rest with after={format_serial(int(keys[wanted - 1], 16))}"
         )
     return response
 
@@ -69,17 +69,17 @@ def _load_details(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
-    return _describe_certificate(engine, serial, stored, Certificate(stored.certificate))
+    return _describe_certificate(engine, serial, stored, ParsedCertificate(stored.certificate))
 
 
 def _describe_certificate(
-    engine: PKIEngine, serial: str, stored: records.Certificate, certificate: Certificate
+    engine: PKIEngine, serial: str, stored: records.StoredCertificate, certificate: ParsedCertificate
 ) -> dict[str, Any]:
     return {
         "common_name": certificate.subject.get(x509.NameOID.COMMON_NAME),
-        "names": names_of(certificate),
-        "not_before": shown_moment(int(certificate.not_valid_before_utc.timestamp())),
-        "not_after": shown_moment(int(certificate.not_valid_after_utc.timestamp())),
+        "names": extract_indexed_names(certificate),
+        "not_before": format_timestamp(int(certificate.not_valid_before_utc.timestamp())),
+        "not_after": format_timestamp(int(certificate.not_valid_after_utc.timestamp())),
         "issuer_id": stored.issuer,
         "role": stored.role,
         "requester": stored.requester,
@@ -108,7 +108,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
         stored = records.decode_certificate(packed)
         if (issuer and stored.issuer != issuer) or (request.has("role") and stored.role != request.fields["role"]):
             continue
-        certificate = Certificate(stored.certificate)
+        certificate = ParsedCertificate(stored.certificate)
         ends = int(certificate.not_valid_after_utc.timestamp())
         if ends < now or (until and ends >= until):
             if until and not request.has("name"):
@@ -117,7 +117,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
             continue
         if request.get("unreplaced", False) and _is_replaced(engine, certificate, ends, latest):
             continue
-        found[serial_text(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
+        found[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
         last = ""
     return Response(data={"keys": list(found), "key_info": found, "after": last})
@@ -127,8 +127,8 @@ def _parse_time_field(request: Request, field: str) -> int:
     """Parse an RFC 3339 query field into Unix seconds, or 0 if it is absent. Raises BadRequest."""
     text = str(request.get(field, ""))
     try:
-        return read_moment(text, field) if text else 0
-    except Refused as refused:
+        return parse_timestamp(text, field) if text else 0
+    except IssuanceRejected as refused:
         raise BadRequest(refused.refusal.text) from None
 
 
@@ -138,30 +138,30 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
     A certificate can appear several times under a name. Without a name, the keys are ordered by expiry.
     """
     after = str(request.get("after", ""))
-    folder = ENDS.rstrip("/")
+    folder = EXPIRY_INDEX.rstrip("/")
     if request.has("name"):
         name = request.fields["name"].lower().rstrip(".")
-        if read_address(name) is None and not is_host(name):
+        if parse_ip_address(name) is None and not is_host(name):
             raise BadRequest("name is neither a host name nor an address")
-        folder = NAMES + name_folder(name)
+        folder = NAME_INDEX + build_name_prefix(name)
     else:
         after = after or f"{now:010x}"
-    while keys := engine.view.walk(folder, after, WALK_MAX):
+    while keys := engine.view.walk(folder, after, SCAN_KEYS_MAX):
         yield from keys
         after = keys[-1]
 
 
-def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest: dict[str, list[str]]) -> bool:
+def _is_replaced(engine: PKIEngine, certificate: ParsedCertificate, ends: int, latest: dict[str, list[str]]) -> bool:
     """Return whether an unrevoked certificate that expires later covers all names of this one.
 
     `latest` caches the most recent serial numbers for each name.
     """
-    names = names_of(certificate)
+    names = extract_indexed_names(certificate)
     if not names:
         return False
-    own = serial_key(certificate.serial_number)
+    own = format_serial_key(certificate.serial_number)
     since = own[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
-    folder = f"{NAMES}{name_folder(names[0])}/"
+    folder = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
     if folder not in latest:
         serials = [name for name in engine.view.list_page(folder) if not name.endswith("/")]  # skip subdomains
         latest[folder] = serials[: -SUCCESSORS_MAX - 1 : -1]
@@ -170,9 +170,9 @@ def _is_replaced(engine: PKIEngine, certificate: Certificate, ends: int, latest:
             break
         if serial == own or engine.view.index_of(REVOKED + serial):
             continue
-        if all(engine.view.index_of(f"{NAMES}{name_folder(name)}/{serial}") for name in names[1:]):
+        if all(engine.view.index_of(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
             other = records.decode_certificate(engine.view.get(CERTIFICATES + serial) or b"")
-            if Certificate(other.certificate).not_valid_after_utc.timestamp() > ends:
+            if ParsedCertificate(other.certificate).not_valid_after_utc.timestamp() > ends:
                 return True
     return False
 

@@ -11,15 +11,15 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki import responses
-from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, remove_ended
-from strongroom_node.engines.pki.chains import Verified
+from strongroom_node.engines.pki.acme.records import ACCOUNTS_MAX, delete_expired_accounts
+from strongroom_node.engines.pki.chains import SignatureChecks
 from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, directory, open_issuer
-from strongroom_node.engines.pki.ignored_settings import warn_of_inert_settings
-from strongroom_node.engines.pki.inventory import ENDS, delete_certificate
+from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, load_directory, load_issuer
+from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
+from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, delete_certificate
 from strongroom_node.engines.pki.issuer_store import update_chains, verify_signatures
 from strongroom_node.engines.pki.paths.issuers import remove_issuer
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
@@ -32,9 +32,9 @@ from strongroom_storage.view import StorageView
 
 PAGE_MAX: Final = 100
 """Certificates per transaction: 10 ms of work before other requests can run."""
-REQUEST_SECONDS: Final = 1.0
-"""How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_SECONDS` each time."""
-PERIODIC_SECONDS: Final = 20.0
+REQUEST_BUDGET_SECONDS: Final = 1.0
+"""How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_BUDGET_SECONDS`."""
+PERIODIC_BUDGET_SECONDS: Final = 20.0
 
 _DAY: Final = 24 * 3600
 TARGETS: Final = (
@@ -50,7 +50,7 @@ TARGETS: Final = (
 )
 
 
-class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class TidyOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What to tidy, and how many seconds after expiry. A `revoked_safety_buffer` of 0 means `safety_buffer`."""
 
     acme_account_safety_buffer: int = 30 * _DAY
@@ -78,21 +78,21 @@ class Options(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return any(getattr(self, name) for name in TARGETS)
 
 
-class Automatic(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AutoTidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The auto-tidy configuration."""
 
     enabled: bool = False
     interval_duration: int = _DAY // 2
-    options: Options = Options()
+    options: TidyOptions = TidyOptions()
     min_startup_backoff_duration: int = 300
     max_startup_backoff_duration: int = 900
 
 
-class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class TidyStatus(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The progress and counts of the latest tidy operation. `at` is the last index key that was scanned."""
 
     state: str = "Inactive"
-    options: Options = Options()
+    options: TidyOptions = TidyOptions()
     started: int = 0
     finished: int = 0
     at: str = ""
@@ -104,55 +104,57 @@ class Status(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     accounts_removed: int = 0
 
 
-STATUS: Final = Records("tidy", Status)
-AUTOMATIC: Final = Records("config/auto-tidy", Automatic)
+STATUS: Final = Records("tidy", TidyStatus)
+AUTO_TIDY: Final = Records("config/auto-tidy", AutoTidyConfig)
 _RUNNING: Final = "Running"
 
 
-def status_of(engine: PKIEngine) -> Status:
+def load_tidy_status(engine: PKIEngine) -> TidyStatus:
     """Return the status of the latest tidy operation."""
-    return STATUS.get(engine.view) or Status()
+    return STATUS.get(engine.view) or TidyStatus()
 
 
-def automatic(engine: PKIEngine) -> Automatic:
+def load_auto_tidy_config(engine: PKIEngine) -> AutoTidyConfig:
     """Return the auto-tidy configuration."""
-    return AUTOMATIC.get(engine.view) or Automatic()
+    return AUTO_TIDY.get(engine.view) or AutoTidyConfig()
 
 
 # --- tidying
 
 
-async def begin(engine: PKIEngine, options: Options) -> None:
+async def begin_tidy(engine: PKIEngine, options: TidyOptions) -> None:
     """Start a tidy operation, unless one is running."""
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
         if before is None or before.state != _RUNNING:
-            STATUS.put(tx, "", before, Status(state=_RUNNING, options=options, started=engine.now()))
+            STATUS.put(tx, "", before, TidyStatus(state=_RUNNING, options=options, started=engine.now()))
     await tx.commit()
 
 
-async def go_on(engine: PKIEngine, seconds: float) -> None:
+async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
     """Continue the running tidy operation for up to `seconds`, or until it finishes."""
     clock = asyncio.get_running_loop().time
     until = clock() + seconds
-    while status_of(engine).state == _RUNNING and clock() < until:
-        expired = _find_expired_issuers(engine.view, status_of(engine).options, engine.now())
+    while load_tidy_status(engine).state == _RUNNING and clock() < until:
+        expired = _find_expired_issuers(engine.view, load_tidy_status(engine).options, engine.now())
         verified = await verify_signatures(engine, {}, expired) if expired else {}
         with engine.view.transaction() as tx:
             before = STATUS.get(tx)
             if before is None or before.state != _RUNNING:
                 return
-            STATUS.put(tx, "", before, _tidy_page(tx, before, engine.now(), engine.limits().ttl_max, verified))
+            STATUS.put(
+                tx, "", before, _tidy_page(tx, before, engine.now(), engine.get_validity_limits().ttl_max, verified)
+            )
         await tx.commit()
 
 
-def _tidy_page(tx: Transaction, status: Status, now: int, life: int, verified: Verified) -> Status:
+def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verified: SignatureChecks) -> TidyStatus:
     """Tidy one page of expired records and return the new status. `life` is the maximum certificate TTL."""
     options = status.options
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
     last = f"{now - min(buffers):010x}" if buffers else ""
-    keys = [key for key in tx.walk(ENDS.rstrip("/"), status.at, PAGE_MAX) if key < last]
+    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.at, PAGE_MAX) if key < last]
     certificates = revocations = 0
     for key in keys:
         moment, _, serial = key.partition("/")
@@ -172,7 +174,7 @@ def _tidy_page(tx: Transaction, status: Status, now: int, life: int, verified: V
     if len(keys) == PAGE_MAX:
         return status
     if options.tidy_acme:
-        names, removed = remove_ended(tx, status.account, now, options.acme_account_safety_buffer, life)
+        names, removed = delete_expired_accounts(tx, status.account, now, options.acme_account_safety_buffer, life)
         status = msgspec.structs.replace(
             status,
             account=names[-1] if names else status.account,
@@ -188,48 +190,48 @@ def _tidy_page(tx: Transaction, status: Status, now: int, life: int, verified: V
     return msgspec.structs.replace(status, state="Finished", finished=now)
 
 
-def _is_due(options: Options, ends: int, now: int, *, is_revoked: bool) -> bool:
+def _is_due(options: TidyOptions, ends: int, now: int, *, is_revoked: bool) -> bool:
     """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
     if not is_revoked:
         return options.tidy_cert_store and ends < now - options.safety_buffer
     return options.tidy_revoked_certs and ends < now - (options.revoked_safety_buffer or options.safety_buffer)
 
 
-def _find_expired_issuers(store: StorageView | Transaction, options: Options, now: int) -> list[str]:
+def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions, now: int) -> list[str]:
     """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
     if not options.tidy_expired_issuers:
         return []
-    known, cutoff = directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
-    return [name for name in known.names if name != known.default and open_issuer(store, name).ends < cutoff]
+    known, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
+    return [name for name in known.names if name != known.default and load_issuer(store, name).ends < cutoff]
 
 
-async def tend(engine: PKIEngine) -> None:
+async def run_periodic_tidy(engine: PKIEngine) -> None:
     """Start auto-tidy if it is due, and continue a running operation. Runs about once a minute on the active node."""
-    status, wanted = status_of(engine), automatic(engine)
+    status, wanted = load_tidy_status(engine), load_auto_tidy_config(engine)
     is_due = engine.now() - status.finished >= wanted.interval_duration
     if wanted.enabled and status.state != _RUNNING and is_due:
-        await begin(engine, wanted.options)
-    await go_on(engine, PERIODIC_SECONDS)
+        await begin_tidy(engine, wanted.options)
+    await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)
 
 
 # --- request handlers
 
 
-async def start(engine: PKIEngine, request: Request) -> Response | None:
+async def handle_tidy(engine: PKIEngine, request: Request) -> Response | None:
     """Start a tidy operation. The response is sent after about a second; the rest runs in the background."""
-    options = _update_options(Options(), request)
+    options = _update_options(TidyOptions(), request)
     if not options.has_target:
         return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
-    if status_of(engine).state == _RUNNING:
+    if load_tidy_status(engine).state == _RUNNING:
         return Response(warnings=["Tidy operation already in progress."], status=202)
-    await begin(engine, options)
-    await go_on(engine, REQUEST_SECONDS)
+    await begin_tidy(engine, options)
+    await continue_tidy(engine, REQUEST_BUDGET_SECONDS)
     started = "Tidy operation successfully started; see tidy-status for its progress."
-    return Response(warnings=[started, *warn_of_inert_settings(request, options, _INERT)], status=202)
+    return Response(warnings=[started, *list_ignored_setting_warnings(request, options, _IGNORED_SETTINGS)], status=202)
 
 
-def _update_options(before: Options, request: Request) -> Options:
-    changes = _read_seconds(request, Options)
+def _update_options(before: TidyOptions, request: Request) -> TidyOptions:
+    changes = _read_seconds(request, TidyOptions)
     if request.get("tidy_revocation_list", False):
         changes["tidy_revoked_certs"] = True
     if request.has("pause_duration"):
@@ -243,13 +245,13 @@ def _update_options(before: Options, request: Request) -> Options:
 
 def _read_seconds(request: Request, record: type[msgspec.Struct]) -> dict[str, Any]:
     """Return the request's durations that a record stores, in whole seconds."""
-    names = (name for name in record.__struct_fields__ if isinstance(_AUTOMATIC.get(name), Duration))
+    names = (name for name in record.__struct_fields__ if isinstance(_AUTO_TIDY_FIELDS.get(name), Duration))
     return {name: int(request.fields[name]) for name in names if request.has(name)}
 
 
 async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
     """Cancel the running tidy operation. Deleted records are not restored."""
-    if status_of(engine).state != _RUNNING:
+    if load_tidy_status(engine).state != _RUNNING:
         return Response(warnings=["Tidy operation cannot be cancelled as none is currently running."])
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
@@ -266,7 +268,7 @@ async def read_status(engine: PKIEngine, _request: Request) -> Response | None:
 
 def _describe_status(engine: PKIEngine) -> dict[str, Any]:
     """Describe the tidy status. Options and counts are null until the first operation."""
-    status = status_of(engine)
+    status = load_tidy_status(engine)
     data = {
         **_describe_options(status.options),
         "acme_account_deleted_count": status.accounts_removed,
@@ -279,8 +281,8 @@ def _describe_status(engine: PKIEngine) -> dict[str, Any]:
         "missing_issuer_cert_count": 0,
         "revocation_queue_deleted_count": 0,
         "revoked_cert_deleted_count": status.revocations,
-        "time_finished": shown_moment(status.finished) if status.finished else None,
-        "time_started": shown_moment(status.started),
+        "time_finished": format_timestamp(status.finished) if status.finished else None,
+        "time_started": format_timestamp(status.started),
         "total_acme_account_count": status.accounts,
     }
     if status.state == "Inactive":
@@ -291,12 +293,12 @@ def _describe_status(engine: PKIEngine) -> dict[str, Any]:
     return {**data, **absent, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
 
 
-def _describe_options(options: Options) -> dict[str, Any]:
+def _describe_options(options: TidyOptions) -> dict[str, Any]:
     data = msgspec.structs.asdict(options) | dict.fromkeys(_ENTERPRISE_TARGETS, False)
     return {**data, "revoked_safety_buffer": options.revoked_safety_buffer or options.safety_buffer}
 
 
-def _describe_auto_tidy(wanted: Automatic) -> dict[str, Any]:
+def _describe_auto_tidy(wanted: AutoTidyConfig) -> dict[str, Any]:
     return {
         **_describe_options(wanted.options),
         "enabled": wanted.enabled,
@@ -306,22 +308,26 @@ def _describe_auto_tidy(wanted: Automatic) -> dict[str, Any]:
     }
 
 
-async def read_automatic(engine: PKIEngine, _request: Request) -> Response | None:
+async def read_auto_tidy(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the auto-tidy configuration."""
-    return Response(data=_describe_auto_tidy(automatic(engine)))
+    return Response(data=_describe_auto_tidy(load_auto_tidy_config(engine)))
 
 
-async def write_automatic(engine: PKIEngine, request: Request) -> Response | None:
+async def write_auto_tidy(engine: PKIEngine, request: Request) -> Response | None:
     """Update the auto-tidy settings that the request provides."""
-    stored = await AUTOMATIC.change(engine, request, _update_auto_tidy)
-    warnings = [text for part in (stored, stored.options) for text in warn_of_inert_settings(request, part, _INERT)]
+    stored = await AUTO_TIDY.change(engine, request, _update_auto_tidy)
+    warnings = [
+        text
+        for part in (stored, stored.options)
+        for text in list_ignored_setting_warnings(request, part, _IGNORED_SETTINGS)
+    ]
     return Response(data=_describe_auto_tidy(stored), warnings=warnings)
 
 
-def _update_auto_tidy(before: Automatic | None, request: Request) -> Automatic:
-    before = before or Automatic()
+def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTidyConfig:
+    before = before or AutoTidyConfig()
     wanted = apply_request_fields(
-        before, request, options=_update_options(before.options, request), **_read_seconds(request, Automatic)
+        before, request, options=_update_options(before.options, request), **_read_seconds(request, AutoTidyConfig)
     )
     if wanted.enabled and not wanted.options.has_target:
         raise BadRequest(
@@ -336,7 +342,7 @@ def _update_auto_tidy(before: Automatic | None, request: Request) -> Automatic:
 _SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"
 _NO_REPLICATION: Final = "there is no replication between clusters"
 _NO_COUNTS: Final = "stored certificates are not counted; list `certs` or read `inventory`"
-_INERT: Final = {
+_IGNORED_SETTINGS: Final = {
     "pause_duration": _SMALL_STEPS,
     "min_startup_backoff_duration": _SMALL_STEPS,
     "max_startup_backoff_duration": _SMALL_STEPS,
@@ -370,7 +376,7 @@ _OPTIONS: Final[dict[str, Field]] = {
     "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION}."),
     "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION}."),
 }
-_AUTOMATIC: Final[dict[str, Field]] = {
+_AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
     **_OPTIONS,
     "enabled": Bool("Whether the mount is tidied by itself."),
     "interval_duration": Duration("How often."),
@@ -381,14 +387,14 @@ _AUTOMATIC: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("tidy", fields=_OPTIONS, update=start, help="Remove what has ended."),
+    Path("tidy", fields=_OPTIONS, update=handle_tidy, help="Remove what has ended."),
     Path("tidy-status", read=read_status, answer=responses.TIDY_STATUS, help="Read how far tidying is."),
     Path("tidy-cancel", update=cancel, answer=responses.TIDY_STATUS, help="End tidying."),
     Path(
         "config/auto-tidy",
-        fields=_AUTOMATIC,
-        read=read_automatic,
-        update=write_automatic,
+        fields=_AUTO_TIDY_FIELDS,
+        read=read_auto_tidy,
+        update=write_auto_tidy,
         help="Read and set what is tidied by itself.",
     ),
 )

@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CLUSTER, URLS, OpenIssuer, PKIEngine
-from strongroom_node.engines.pki.records import Addresses, Cluster
+from strongroom_node.engines.pki.engine import CLUSTER, URLS, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -19,7 +19,12 @@ from strongroom_node.sdk.response import Response
 URL_BYTES_MAX: Final = 2048
 URLS_MAX: Final = 16
 
-LISTS: Final = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
+URL_LIST_NAMES: Final = (
+    "issuing_certificates",
+    "crl_distribution_points",
+    "delta_crl_distribution_points",
+    "ocsp_servers",
+)
 MISSING: Final = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems "
     "to find missing certificates in the chain or to validate revocation status of certificates. Consider updating "
@@ -40,7 +45,7 @@ def is_url(text: str) -> bool:
     return bool(parts.scheme) and bool(parts.netloc or parts.path.startswith("/"))
 
 
-def fill(text: str, issuer: str, cluster: Cluster) -> str:
+def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
     """Expand the templates in a URL. Raise BadRequest if one has no value."""
     values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
 
@@ -52,33 +57,33 @@ def fill(text: str, issuer: str, cluster: Cluster) -> str:
     return _TEMPLATE.sub(value_of, text)
 
 
-def filled(addresses: Addresses, issuer: str, cluster: Cluster) -> Addresses:
+def expand_urls(addresses: CertificateURLs, issuer: str, cluster: ClusterURLs) -> CertificateURLs:
     """Return the URLs with their templates expanded, as they appear in certificates. Raises BadRequest."""
     if not addresses.enable_templating:
         return addresses
     lists: dict[str, Any] = {
-        name: tuple(fill(url, issuer, cluster) for url in getattr(addresses, name)) for name in LISTS
+        name: tuple(expand_url(url, issuer, cluster) for url in getattr(addresses, name)) for name in URL_LIST_NAMES
     }
-    return Addresses(**lists)
+    return CertificateURLs(**lists)
 
 
-def addresses_of(engine: PKIEngine, name: str, issuer: OpenIssuer) -> Addresses:
+def resolve_issuer_urls(engine: PKIEngine, name: str, issuer: LoadedIssuer) -> CertificateURLs:
     """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
     own = issuer.stored.addresses
     if own is None or not own.has_urls:
-        own = engine.mount_addresses()
-    return filled(own, name, engine.cluster()) if own.enable_templating else own
+        own = engine.get_mount_urls()
+    return expand_urls(own, name, engine.get_cluster_config()) if own.enable_templating else own
 
 
-def changed(before: Addresses, request: Request, templating: str) -> Addresses:
+def update_urls(before: CertificateURLs, request: Request, templating: str) -> CertificateURLs:
     """Apply a request's changes to the URLs. `templating` names the field that enables templates. Raises BadRequest."""
-    given: dict[str, Any] = {name: tuple(request.fields[name]) for name in LISTS if request.has(name)}
+    given: dict[str, Any] = {name: tuple(request.fields[name]) for name in URL_LIST_NAMES if request.has(name)}
     if request.has(templating):
         given["enable_templating"] = request.fields[templating]
     after = msgspec.structs.replace(before, **given)
-    example = Cluster(path="https://example.com/v1/pki", aia_path="http://example.com/v1/pki")
-    shown = filled(after, "00000000-0000-4000-8000-000000000000", example)
-    for name in LISTS:
+    example = ClusterURLs(path="https://example.com/v1/pki", aia_path="http://example.com/v1/pki")
+    shown = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
+    for name in URL_LIST_NAMES:
         if len(getattr(after, name)) > URLS_MAX:
             raise BadRequest(f"{name} has more than {URLS_MAX} addresses")
         for written, url in zip(getattr(after, name), getattr(shown, name), strict=True):
@@ -91,20 +96,20 @@ def changed(before: Addresses, request: Request, templating: str) -> Addresses:
 
 async def read_urls(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the mount's URLs."""
-    return Response(data=records.shown(engine.mount_addresses()))
+    return Response(data=records.describe_record(engine.get_mount_urls()))
 
 
 async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
     """Update the URLs that the request provides."""
     after = await URLS.change(
-        engine, request, lambda before, asked: changed(before or Addresses(), asked, "enable_templating")
+        engine, request, lambda before, asked: update_urls(before or CertificateURLs(), asked, "enable_templating")
     )
-    return Response(data=records.shown(after))
+    return Response(data=records.describe_record(after))
 
 
 async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the mount's external URLs."""
-    return Response(data=_describe_cluster(engine.cluster()))
+    return Response(data=_describe_cluster(engine.get_cluster_config()))
 
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
@@ -112,19 +117,19 @@ async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
     return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _update_cluster)))
 
 
-def _update_cluster(before: Cluster | None, request: Request) -> Cluster:
+def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs:
     given = {name: request.fields[name].rstrip("/") for name in ("path", "aia_path") if request.has(name)}
     for name, url in given.items():
         if url and not is_url(url):
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
-    before = before or Cluster()
+    before = before or ClusterURLs()
     written = before.as_written | {name: request.fields[name] for name in given}
     return apply_request_fields(
         before, request, **given, as_written={name: url for name, url in written.items() if url[-1:] == "/"}
     )
 
 
-def _describe_cluster(cluster: Cluster) -> dict[str, str]:
+def _describe_cluster(cluster: ClusterURLs) -> dict[str, str]:
     return {"path": cluster.path, "aia_path": cluster.aia_path, **cluster.as_written}
 
 

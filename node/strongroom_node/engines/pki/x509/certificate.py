@@ -1,7 +1,7 @@
 """Parse certificates (RFC 5280, section 4.1) as tolerantly as Go does. Pure.
 
 `cryptography` rejects certificates that Go and OpenSSL accept, such as one with an explicit `critical FALSE`, and a
-company cannot simply replace its root. `Certificate` keeps the original bytes, and decodes each part on first use.
+company cannot simply replace its root. `ParsedCertificate` keeps the original bytes and decodes each part on first use.
 """
 
 import re
@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.x509.extensions import (
     decode_basic_constraints,
     parse_extensions,
 )
-from strongroom_node.engines.pki.x509.keypair import Public
+from strongroom_node.engines.pki.x509.keypair import PublicKey
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, DistinguishedName
 from strongroom_node.engines.pki.x509.verification import (
     SignatureInvalid,
@@ -39,14 +39,14 @@ _ANY_ALGORITHM: Final = bytes.fromhex("300506032b6570")
 _TIME: Final = re.compile(rb"(\d{8})(\d{4})(\d\d)?(Z|[+-]\d{4})")
 
 
-class Certificate:
+class ParsedCertificate:
     """A certificate in DER. Attributes have the names of `x509.Certificate`, and raise DERInvalid when first read."""
 
     def __init__(self, data: bytes) -> None:
         """Split a stored certificate into its fields. Use `parse_certificate` for untrusted input."""
         self.der = data
         self._signed = split_signed(data, "the certificate")
-        fields = der.unpack(self._signed.body, "the certificate", None)
+        fields = der.unpack_sequence(self._signed.body, "the certificate", None)
         if fields[0].tag == _VERSION_TAG:
             del fields[0]
         if [field.tag for field in fields[:6]] != _REQUIRED_TAGS:
@@ -63,7 +63,7 @@ class Certificate:
 
     def __eq__(self, other: object) -> bool:
         """Compare the encoded certificates."""
-        return isinstance(other, Certificate) and self.der == other.der
+        return isinstance(other, ParsedCertificate) and self.der == other.der
 
     def __hash__(self) -> int:
         """Hash the encoded certificate."""
@@ -72,12 +72,12 @@ class Certificate:
     @cached_property
     def not_valid_before_utc(self) -> datetime:
         """Return the start of the validity period."""
-        return _decode_time(der.unpack(self._validity, "the validity period", None, None)[0])
+        return _decode_time(der.unpack_sequence(self._validity, "the validity period", None, None)[0])
 
     @cached_property
     def not_valid_after_utc(self) -> datetime:
         """Return the end of the validity period."""
-        return _decode_time(der.unpack(self._validity, "the validity period", None, None)[1])
+        return _decode_time(der.unpack_sequence(self._validity, "the validity period", None, None)[1])
 
     @cached_property
     def extensions(self) -> ParsedExtensions:
@@ -96,18 +96,27 @@ class Certificate:
         """Return the algorithm of the subject's key."""
         return decode_key_algorithm(self.key_info)
 
-    def public_key(self) -> Public:
+    def public_key(self) -> PublicKey:
         """Load the subject's key, which must be RSA, EC or Ed25519."""
         return load_public_key(self.key_info)
 
     def as_responder(self) -> x509.Certificate:
         """Return a stub certificate with only this one's key, which is all that the library's OCSP builder reads."""
-        validity = der.element(der.SEQUENCE, der.time(0) * 2)
-        fields = (der.integer(1), _ANY_ALGORITHM, EMPTY_NAME.encoded, validity, EMPTY_NAME.encoded, self.key_info.der)
-        body = der.element(der.SEQUENCE, b"".join(fields))
-        return x509.load_der_x509_certificate(der.element(der.SEQUENCE, body + _ANY_ALGORITHM + der.bits(b"")))
+        validity = der.encode_element(der.SEQUENCE, der.encode_time(0) * 2)
+        fields = (
+            der.encode_integer(1),
+            _ANY_ALGORITHM,
+            EMPTY_NAME.encoded,
+            validity,
+            EMPTY_NAME.encoded,
+            self.key_info.der,
+        )
+        body = der.encode_element(der.SEQUENCE, b"".join(fields))
+        return x509.load_der_x509_certificate(
+            der.encode_element(der.SEQUENCE, body + _ANY_ALGORITHM + der.encode_bit_string(b""))
+        )
 
-    def is_signed_by(self, issuer: "Certificate") -> bool:
+    def is_signed_by(self, issuer: "ParsedCertificate") -> bool:
         """Return whether `issuer` has this certificate's issuer name and the key that signed it."""
         # The outer algorithm identifier is not signed, so it must equal the inner one (RFC 5280, section 4.1.1.2).
         if self.issuer != issuer.subject or self._algorithm != self._signed.algorithm:
@@ -119,12 +128,12 @@ class Certificate:
         return True
 
 
-def parse_certificate(data: bytes) -> Certificate:
+def parse_certificate(data: bytes) -> ParsedCertificate:
     """Parse an untrusted certificate and check everything but its key and signature. Raises DERInvalid.
 
     The largest certificate within the limits takes tens of milliseconds, so call this in a thread.
     """
-    certificate = Certificate(data)
+    certificate = ParsedCertificate(data)
     _ = certificate.subject.attributes, certificate.issuer.attributes
     _ = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     check_extensions(certificate.extensions)

@@ -13,16 +13,16 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, util
 
 from strongroom_node.engines.pki.x509.der import (
     SEQUENCE,
-    bits,
-    content_at,
-    element,
-    header,
-    integer,
-    part,
-    replace_part,
-    time,
+    encode_bit_string,
+    encode_element,
+    encode_header,
+    encode_integer,
+    encode_time,
+    find_content_offset,
+    get_member,
+    replace_member,
 )
-from strongroom_node.engines.pki.x509.signer import Signer, SigningWay, moment, signing_options
+from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions, build_signing_options, to_datetime
 
 ISSUER_FIELD: Final = 2
 """Position of the issuer in a TBSCertList. The name is put there afterwards, because the library would re-encode it."""
@@ -45,7 +45,7 @@ ALGORITHMS: Final = {
 """Signature algorithms for CRLs and OCSP responses: the hash size in bits, and whether PSS is used."""
 
 
-class Frame(NamedTuple):
+class CRLFrame(NamedTuple):
     """The parts of an empty CRL: the fields before and after the entries, and the signature algorithm."""
 
     before: bytes
@@ -53,48 +53,50 @@ class Frame(NamedTuple):
     algorithm: bytes
 
 
-def entry(serial: int, revoked: int, reason: int = 0) -> bytes:
+def encode_entry(serial: int, revoked: int, reason: int = 0) -> bytes:
     """Encode a CRL entry: the serial number, the revocation time, and the reason unless it is unspecified."""
     why = _REASON + bytes((reason,)) if reason else b""
-    return element(SEQUENCE, integer(serial) + time(revoked) + why)
+    return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked) + why)
 
 
-def make_frame(signer: Signer, way: SigningWay, number: int, times: tuple[int, int], base: int | None = None) -> Frame:
+def build_frame(
+    signer: CASigner, way: RSASignatureOptions, number: int, times: tuple[int, int], base: int | None = None
+) -> CRLFrame:
     """Build the frame of a CRL. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
     builder = (
-        x509.CertificateRevocationListBuilder(x509.Name([]), moment(times[0]), moment(times[1]))
+        x509.CertificateRevocationListBuilder(x509.Name([]), to_datetime(times[0]), to_datetime(times[1]))
         .add_extension(signer.key_id, critical=False)
         .add_extension(x509.CRLNumber(number), critical=False)
     )
     if base is not None:
         builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
-    options = signing_options(signer.private, way)
+    options = build_signing_options(signer.private, way)
     template = builder.sign(signer.private, **options).tbs_certlist_bytes
-    signed = replace_part(template, ISSUER_FIELD, signer.name.public_bytes())
-    extensions = part(signed, 5)  # follows the version, algorithm, issuer and two times
-    return Frame(signed[content_at(signed) : -len(extensions)], extensions, part(signed, 1))
+    signed = replace_member(template, ISSUER_FIELD, signer.name.public_bytes())
+    extensions = get_member(signed, 5)  # follows the version, algorithm, issuer and two times
+    return CRLFrame(signed[find_content_offset(signed) : -len(extensions)], extensions, get_member(signed, 1))
 
 
-def opening(frame: Frame, entries_bytes: int) -> bytes:
+def encode_tbs_prefix(frame: CRLFrame, entries_bytes: int) -> bytes:
     """Encode the TBSCertList up to its first entry."""
-    start = frame.before + (header(SEQUENCE, entries_bytes) if entries_bytes else b"")
-    return header(SEQUENCE, len(start) + entries_bytes + len(frame.after)) + start
+    start = frame.before + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
+    return encode_header(SEQUENCE, len(start) + entries_bytes + len(frame.after)) + start
 
 
-def whole_opening(frame: Frame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
+def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
     """Return the bytes that precede and follow the entries of a signed CRL."""
-    start = opening(frame, entries_bytes)
-    end = frame.after + frame.algorithm + bits(signature)
-    return header(SEQUENCE, len(start) + entries_bytes + len(end)) + start, end
+    start = encode_tbs_prefix(frame, entries_bytes)
+    end = frame.after + frame.algorithm + encode_bit_string(signature)
+    return encode_header(SEQUENCE, len(start) + entries_bytes + len(end)) + start, end
 
 
-class Signing:
+class IncrementalSigner:
     """An incremental signature over a CRL. Ed25519 cannot sign a digest, so its input is buffered."""
 
-    def __init__(self, signer: Signer, way: SigningWay) -> None:
+    def __init__(self, signer: CASigner, way: RSASignatureOptions) -> None:
         """Start with empty input."""
         self._private = signer.private
-        self._options = signing_options(signer.private, way)
+        self._options = build_signing_options(signer.private, way)
         algorithm = self._options["algorithm"]
         self._hash = hashes.Hash(algorithm) if algorithm else None
         self._pieces: list[bytes] = []
@@ -117,10 +119,10 @@ class Signing:
         return private.sign(digest, self._options.get("rsa_padding", padding.PKCS1v15()), kind)
 
 
-def whole_list(signer: Signer, way: SigningWay, frame: Frame, entries: Sequence[bytes]) -> bytes:
+def build_crl(signer: CASigner, way: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]) -> bytes:
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
-    signing = Signing(signer, way)
-    signing.update(opening(frame, len(body)) + body + frame.after)
-    start, end = whole_opening(frame, len(body), signing.sign())
+    signing = IncrementalSigner(signer, way)
+    signing.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
+    start, end = encode_crl_envelope(frame, len(body), signing.sign())
     return start + body + end

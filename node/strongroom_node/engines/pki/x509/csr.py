@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from strongroom_node.engines.pki.batch import Steps
 from strongroom_node.engines.pki.pem_input import CSR_LABELS, select_block
-from strongroom_node.engines.pki.role_policy import KeyKind
+from strongroom_node.engines.pki.role_policy import KeySpec
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.extensions import (
     EXTENSIONS_MAX,
@@ -17,7 +17,7 @@ from strongroom_node.engines.pki.x509.extensions import (
     decode_alternative_names,
     parse_extensions,
 )
-from strongroom_node.engines.pki.x509.keypair import kind_of, public_as_written
+from strongroom_node.engines.pki.x509.keypair import canonicalize_public_der, get_key_spec
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.verification import (
     SignatureInvalid,
@@ -43,11 +43,11 @@ class CSR(msgspec.Struct, frozen=True):
     subject: DistinguishedName
     extensions: ParsedExtensions
     alternative_names: list[GeneralName]
-    kind: KeyKind
+    kind: KeySpec
     key: bytes
 
 
-def read_csr(text: str) -> Steps[CSR]:
+def parse_csr(text: str) -> Steps[CSR]:
     """Parse a CSR in PEM and verify that its sender has the private key. Raises BadRequest."""
     if not text:
         raise BadRequest('"csr" is empty')
@@ -56,14 +56,16 @@ def read_csr(text: str) -> Steps[CSR]:
     block = select_block(text, "csr", CSR_LABELS, "csr contains no data")
     try:
         signed = split_signed(block.der, "the CSR")
-        _, name, key_info, *attributes = der.unpack(signed.body, "the CSR", der.INTEGER, der.SEQUENCE, der.SEQUENCE)
+        _, name, key_info, *attributes = der.unpack_sequence(
+            signed.body, "the CSR", der.INTEGER, der.SEQUENCE, der.SEQUENCE
+        )
         subject = DistinguishedName(name.der)
         _ = subject.attributes
         extensions = _parse_requested_extensions(attributes[0]) if attributes else {}
         names = decode_alternative_names(extensions)
         yield
         public = load_public_key(key_info)
-        kind = kind_of(public)
+        kind = get_key_spec(public)
         if kind.type == "rsa":
             _check_exponent(cast("rsa.RSAPublicKey", public))
         yield
@@ -72,7 +74,7 @@ def read_csr(text: str) -> Steps[CSR]:
         raise BadRequest(f"certificate request could not be parsed: {error}") from None
     except SignatureInvalid as error:
         raise BadRequest(f"request signature invalid: {error}") from None
-    return CSR(subject, extensions, names, kind, public_as_written(public, kind, key_info.der))
+    return CSR(subject, extensions, names, kind, canonicalize_public_der(public, kind, key_info.der))
 
 
 def _check_exponent(key: rsa.RSAPublicKey) -> None:
@@ -85,15 +87,17 @@ def _parse_requested_extensions(attributes: der.Element) -> ParsedExtensions:
     if attributes.tag != ATTRIBUTES_TAG:
         raise der.DERInvalid("the attribute list is malformed")
     requests: dict[x509.ObjectIdentifier, ParsedExtensions] = {}
-    for attribute in der.split(attributes.content, "the attribute list", _ATTRIBUTES_MAX):
-        identifier, *values = der.unpack(attribute, "an attribute", der.OBJECT_IDENTIFIER)
+    for attribute in der.split_elements(attributes.content, "the attribute list", _ATTRIBUTES_MAX):
+        identifier, *values = der.unpack_sequence(attribute, "an attribute", der.OBJECT_IDENTIFIER)
         oid = der.decode_oid(identifier)
         if oid not in {EXTENSION_REQUEST, _MICROSOFT_EXTENSION_REQUEST} or not values or not values[0].content:
             continue
         if values[0].tag != der.SET:  # Go skips such an attribute, so an approver in Go would not see its names
             raise der.DERInvalid("the extension request is malformed")
         previous = requests.get(oid, {})
-        extensions = parse_extensions(der.split(values[0].content, "the extension request", _ATTRIBUTES_MAX)[0].der)
+        extensions = parse_extensions(
+            der.split_elements(values[0].content, "the extension request", _ATTRIBUTES_MAX)[0].der
+        )
         if repeated := previous.keys() & extensions.keys():
             raise der.DERInvalid(f"extension {repeated.pop().dotted_string} appears twice")
         requests[oid] = {**previous, **extensions}

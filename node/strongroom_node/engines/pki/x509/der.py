@@ -19,13 +19,13 @@ SET: Final = 0x31
 UTC_TIME: Final = 0x17
 GENERALIZED_TIME: Final = 0x18
 
-_UTC_TIME_BEGINS: Final = -631_152_000
-_UTC_TIME_ENDS: Final = 2_524_608_000
+_UTC_TIME_START: Final = -631_152_000
+_UTC_TIME_END: Final = 2_524_608_000
 """1950 and 2050. Times outside this range use GeneralizedTime (RFC 5280, section 4.1.2.5)."""
 
 _TRUE: Final = bytes.fromhex("0101ff")
 _NUMBERS_MAX: Final = 256
-_MOMENTS_MAX: Final = 256
+_CACHED_TIMES_MAX: Final = 256
 _HEADERS_MAX: Final = 1024
 
 ELEMENTS_MAX: Final = 2048
@@ -47,7 +47,7 @@ class Element(NamedTuple):
 
 
 @lru_cache(maxsize=_HEADERS_MAX)
-def header(tag: int, length: int) -> bytes:
+def encode_header(tag: int, length: int) -> bytes:
     """Encode an element's tag and length. Cached: a certificate has 15 headers, most equal to the previous one's."""
     if length < 128:
         return bytes((tag, length))
@@ -55,38 +55,40 @@ def header(tag: int, length: int) -> bytes:
     return bytes((tag, 0x80 | size)) + length.to_bytes(size)
 
 
-def element(tag: int, content: bytes) -> bytes:
+def encode_element(tag: int, content: bytes) -> bytes:
     """Encode an element from its tag and content."""
-    return header(tag, len(content)) + content
+    return encode_header(tag, len(content)) + content
 
 
-def integer(number: int) -> bytes:
+def encode_integer(number: int) -> bytes:
     """Encode an INTEGER."""
-    return element(INTEGER, number.to_bytes(number.bit_length() // 8 + 1, signed=True))
+    return encode_element(INTEGER, number.to_bytes(number.bit_length() // 8 + 1, signed=True))
 
 
-def bits(content: bytes) -> bytes:
+def encode_bit_string(content: bytes) -> bytes:
     """Encode whole bytes as a BIT STRING."""
-    return element(BIT_STRING, b"\x00" + content)
+    return encode_element(BIT_STRING, b"\x00" + content)
 
 
-@lru_cache(maxsize=_MOMENTS_MAX)
-def time(seconds: int) -> bytes:
+@lru_cache(maxsize=_CACHED_TIMES_MAX)
+def encode_time(seconds: int) -> bytes:
     """Encode Unix seconds as an X.509 Time. Cached: certificates issued in one second mostly share both times."""
     moment = gmtime(seconds)  # three times as fast as `datetime`
-    if _UTC_TIME_BEGINS <= seconds < _UTC_TIME_ENDS:
-        return element(UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
-    return element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
+    if _UTC_TIME_START <= seconds < _UTC_TIME_END:
+        return encode_element(UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
+    return encode_element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
 
 
-def extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:
+def encode_extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:
     """Encode a certificate extension (RFC 5280, section 4.1)."""
-    return encoded_extension(value.oid, value.public_bytes(), critical=critical)
+    return encode_raw_extension(value.oid, value.public_bytes(), critical=critical)
 
 
-def encoded_extension(oid: x509.ObjectIdentifier, value: bytes, *, critical: bool = False) -> bytes:
+def encode_raw_extension(oid: x509.ObjectIdentifier, value: bytes, *, critical: bool = False) -> bytes:
     """Encode a certificate extension whose value is already DER."""
-    return element(SEQUENCE, encode_oid(oid) + (_TRUE if critical else b"") + element(OCTET_STRING, value))
+    return encode_element(
+        SEQUENCE, encode_oid(oid) + (_TRUE if critical else b"") + encode_element(OCTET_STRING, value)
+    )
 
 
 @lru_cache(maxsize=_NUMBERS_MAX)
@@ -95,9 +97,9 @@ def encode_oid(oid: x509.ObjectIdentifier) -> bytes:
     return asn1.encode_der(oid)
 
 
-def part(data: bytes, number: int) -> bytes:
+def get_member(data: bytes, number: int) -> bytes:
     """Return the member of an element at a zero-based index. The library must have parsed or encoded `data`."""
-    start = end = content_at(data)
+    start = end = find_content_offset(data)
     for _ in range(number + 1):
         start, length = end, data[end + 1]
         end += 2
@@ -108,19 +110,19 @@ def part(data: bytes, number: int) -> bytes:
     return data[start:end]
 
 
-def replace_part(data: bytes, number: int, replacement: bytes) -> bytes:
+def replace_member(data: bytes, number: int, replacement: bytes) -> bytes:
     """Replace one member of a SEQUENCE that the library has written, counted from 0."""
-    members = [member.der for member in split(data[content_at(data) :], "a structure")]
+    members = [member.der for member in split_elements(data[find_content_offset(data) :], "a structure")]
     members[number] = replacement
-    return element(SEQUENCE, b"".join(members))
+    return encode_element(SEQUENCE, b"".join(members))
 
 
-def content_at(data: bytes, at: int = 0) -> int:
+def find_content_offset(data: bytes, at: int = 0) -> int:
     """Return the offset of the content of the element that starts at `at`."""
     return at + 2 + (data[at + 1] & 0x7F if data[at + 1] & 0x80 else 0)
 
 
-def split(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[Element]:
+def split_elements(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[Element]:
     """Decode consecutive elements of untrusted input, without descending into them. Raises DERInvalid.
 
     Lengths must be definite and minimal, as in Go: some elements are copied into certificates that Go has to parse.
@@ -150,15 +152,15 @@ def split(data: bytes, what: str, limit: int = ELEMENTS_MAX) -> list[Element]:
 
 def decode(data: bytes, tag: int, what: str) -> bytes:
     """Return the content of the only element in `data`, which must have the given tag. Raises DERInvalid."""
-    elements = split(data, what)
+    elements = split_elements(data, what)
     if len(elements) != 1 or elements[0].tag != tag:
         raise DERInvalid(f"{what} is malformed")
     return elements[0].content
 
 
-def unpack(parent: Element, what: str, *tags: int | None) -> list[Element]:
+def unpack_sequence(parent: Element, what: str, *tags: int | None) -> list[Element]:
     """Return the members of a SEQUENCE, whose first ones must have these tags (None: any). Raises DERInvalid."""
-    members = split(parent.content, what, _MEMBERS_MAX) if parent.tag == SEQUENCE else []
+    members = split_elements(parent.content, what, _MEMBERS_MAX) if parent.tag == SEQUENCE else []
     if parent.tag != SEQUENCE or len(members) < len(tags):
         raise DERInvalid(f"{what} is malformed")
     for member, tag in zip(members, tags, strict=False):

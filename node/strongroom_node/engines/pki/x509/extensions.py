@@ -49,7 +49,7 @@ class Extension(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the extension with its original value."""
-        return der.encoded_extension(self.oid, self.value, critical=self.is_critical)
+        return der.encode_raw_extension(self.oid, self.value, critical=self.is_critical)
 
 
 ParsedExtensions = Mapping[x509.ObjectIdentifier, Extension]
@@ -79,8 +79,10 @@ class NameConstraints(NamedTuple):
 def parse_extensions(data: bytes) -> ParsedExtensions:
     """Split a SEQUENCE of extensions, without decoding their values."""
     extensions = {}
-    for item in der.split(der.decode(data, der.SEQUENCE, "the extension list"), "the extension list", EXTENSIONS_MAX):
-        identifier, value, *rest = der.unpack(item, "an extension", der.OBJECT_IDENTIFIER, None)
+    for item in der.split_elements(
+        der.decode(data, der.SEQUENCE, "the extension list"), "the extension list", EXTENSIONS_MAX
+    ):
+        identifier, value, *rest = der.unpack_sequence(item, "an extension", der.OBJECT_IDENTIFIER, None)
         oid, is_critical = der.decode_oid(identifier), False
         if value.tag == der.BOOLEAN and rest:
             is_critical, value = any(value.content), rest[0]
@@ -94,7 +96,7 @@ def parse_extensions(data: bytes) -> ParsedExtensions:
 
 def _split_value(extensions: ParsedExtensions, oid: x509.ObjectIdentifier, what: str) -> list[der.Element]:
     extension = extensions.get(oid)
-    return [] if extension is None else der.split(der.decode(extension.value, der.SEQUENCE, what), what)
+    return [] if extension is None else der.split_elements(der.decode(extension.value, der.SEQUENCE, what), what)
 
 
 def decode_alternative_names(extensions: ParsedExtensions) -> list[GeneralName]:
@@ -149,8 +151,8 @@ def decode_name_constraints(extensions: ParsedExtensions, limit: int = der.ELEME
     for member in _split_value(extensions, ExtensionOID.NAME_CONSTRAINTS, "nameConstraints"):
         if member.tag not in {PERMITTED_SUBTREES, EXCLUDED_SUBTREES} or member.tag in subtrees:
             raise der.DERInvalid("nameConstraints is malformed")
-        items = der.split(member.content, "nameConstraints", limit)
-        bases = [der.unpack(item, "nameConstraints", None)[0] for item in items]
+        items = der.split_elements(member.content, "nameConstraints", limit)
+        bases = [der.unpack_sequence(item, "nameConstraints", None)[0] for item in items]
         if any(base.tag == IP and len(base.content) not in {8, 32} for base in bases):
             raise der.DERInvalid("nameConstraints has an IP range without a mask")
         subtrees[member.tag] = tuple(GeneralName(base.tag, base.content) for base in bases)
@@ -165,7 +167,7 @@ def _check_extended_key_usage(extensions: ParsedExtensions) -> None:
 
 def _check_policies(extensions: ParsedExtensions) -> None:
     for policy in _split_value(extensions, ExtensionOID.CERTIFICATE_POLICIES, "certificatePolicies"):
-        der.unpack(policy, "certificatePolicies", der.OBJECT_IDENTIFIER)
+        der.unpack_sequence(policy, "certificatePolicies", der.OBJECT_IDENTIFIER)
 
 
 _DECODERS: Final[tuple[Callable[[ParsedExtensions], object], ...]] = (

@@ -7,13 +7,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from strongroom_node.engines.pki.role_policy import RSA_BITS_MIN, KeyKind
+from strongroom_node.engines.pki.role_policy import RSA_BITS_MIN, KeySpec
 from strongroom_node.sdk.certificates import UNREADABLE, Block, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 
-Private = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
-Public = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 RSA_BITS: Final = (2048, 3072, 4096, 8192)
 CURVES: Final[dict[int, ec.EllipticCurve]] = {
@@ -22,7 +22,7 @@ CURVES: Final[dict[int, ec.EllipticCurve]] = {
     384: ec.SECP384R1(),
     521: ec.SECP521R1(),
 }
-_ON_CURVE: Final = {curve.name: KeyKind("ec", bits) for bits, curve in CURVES.items()}
+_ON_CURVE: Final = {curve.name: KeySpec("ec", bits) for bits, curve in CURVES.items()}
 HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
     256: hashes.SHA256(),
     384: hashes.SHA384(),
@@ -43,10 +43,10 @@ PSS_ONLY: Final = (
 )
 
 
-def wanted_kind(name: str, bits: int) -> KeyKind:
+def parse_key_spec(name: str, bits: int) -> KeySpec:
     """Validate a requested key type and size; 0 bits selects the default. Raises BadRequest."""
     if name in {"any", "ed25519"}:
-        return KeyKind(name, 0)
+        return KeySpec(name, 0)
     if name not in _BITS_DEFAULT:
         raise BadRequest(f"unknown key type {name[:32]}")
     bits = bits or _BITS_DEFAULT[name]
@@ -54,10 +54,10 @@ def wanted_kind(name: str, bits: int) -> KeyKind:
         raise BadRequest(f"RSA keys < {RSA_BITS_MIN} bits are unsafe and not supported: got {bits}")
     if bits not in (RSA_BITS if name == "rsa" else CURVES):
         raise BadRequest(f"unsupported bit length for {name.upper()} key: {bits}")
-    return KeyKind(name, bits)
+    return KeySpec(name, bits)
 
 
-def wanted_hash_bits(kind: str, bits: int) -> int:
+def validate_hash_bits(kind: str, bits: int) -> int:
     """Validate the hash size for RSA signatures. Other key types determine their own hash. Raises BadRequest."""
     if kind in {"any", "ed25519"}:
         return 0
@@ -68,14 +68,14 @@ def wanted_hash_bits(kind: str, bits: int) -> int:
     return bits or 256
 
 
-def make(kind: KeyKind) -> Private:
+def generate_key(kind: KeySpec) -> PrivateKey:
     """Generate a private key. RSA takes 70 ms or more."""
     if kind.type == "rsa":
         return rsa.generate_private_key(65537, kind.bits)
     return ec.generate_private_key(CURVES[kind.bits]) if kind.type == "ec" else ed25519.Ed25519PrivateKey.generate()
 
 
-def family(key: object) -> str:
+def get_key_type(key: object) -> str:
     """Return `rsa`, `ec` or `ed25519` for a key, or "" for any other type."""
     return _classify_key_class(type(key))  # type: ignore[arg-type]  # a class can be hashed
 
@@ -86,56 +86,56 @@ def _classify_key_class(kind: Any) -> str:
     return next((name for name, classes in _CLASSES.items() if issubclass(kind, classes)), "")
 
 
-def kind_of(key: Any) -> KeyKind:
+def get_key_spec(key: Any) -> KeySpec:
     """Return the type and size of a key. Raise BadRequest if the type is not supported."""
-    found = family(key)
+    found = get_key_type(key)
     if found == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
         return kind
     if found in {"rsa", "ed25519"}:
-        return KeyKind(found, key.key_size if found == "rsa" else 0)
+        return KeySpec(found, key.key_size if found == "rsa" else 0)
     raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve or ed25519")
 
 
-def private_der(key: Private) -> bytes:
+def encode_private_der(key: PrivateKey) -> bytes:
     """Encode a private key for storage, as PKCS#8 DER."""
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
-def public_der(key: Public) -> bytes:
+def encode_public_der(key: PublicKey) -> bytes:
     """Encode a public key as a DER SubjectPublicKeyInfo."""
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
-def public_beside(key: Private, written: Block) -> bytes:
+def derive_public_der(key: PrivateKey, written: Block) -> bytes:
     """Return the SubjectPublicKeyInfo of a private key. For EC, reuse the point at the end of its encoding."""
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        return public_der(key.public_key())
+        return encode_public_der(key.public_key())
     start, size = _compute_point_prefix(key.key_size)
     return start + written.der[-size:]
 
 
-def public_as_written(key: Public, kind: KeyKind, written: bytes) -> bytes:
+def canonicalize_public_der(key: PublicKey, kind: KeySpec, written: bytes) -> bytes:
     """Return the canonical SubjectPublicKeyInfo of a key parsed from `written`, reusing those bytes if possible."""
     if kind.type == "ec":
         start, size = _compute_point_prefix(kind.bits)
         if len(written) == len(start) + size and written.startswith(start + _UNCOMPRESSED):
             return written
-    return public_der(key)
+    return encode_public_der(key)
 
 
 @cache
 def _compute_point_prefix(bits: int) -> tuple[bytes, int]:
     """Return the SubjectPublicKeyInfo bytes that precede a curve's point, and the size of the point."""
     size = 1 + 2 * ((bits + 7) // 8)  # SEC 1, section 2.3.3
-    return public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size
+    return encode_public_der(ec.derive_private_key(1, CURVES[bits]).public_key())[:-size], size
 
 
-def load_private(der: bytes) -> Private:
+def load_private(der: bytes) -> PrivateKey:
     """Load a trusted, stored key without validating it."""
-    return cast("Private", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
+    return cast("PrivateKey", serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True))
 
 
-def parse_private(block: Block) -> Private:
+def parse_private_key(block: Block) -> PrivateKey:
     """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
     try:
         key = load_private_key(block.der)
@@ -144,13 +144,13 @@ def parse_private(block: Block) -> Private:
             "the private key cannot be read; it must be an RSA, EC or Ed25519 key of at most "
             f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password"
         ) from None
-    kind = kind_of(key)
+    kind = get_key_spec(key)
     if kind.type == "rsa":
-        wanted_kind("rsa", kind.bits)
-    return cast("Private", key)
+        parse_key_spec("rsa", kind.bits)
+    return cast("PrivateKey", key)
 
 
-def validate_private(key: Private) -> None:
+def validate_private(key: PrivateKey) -> None:
     """Prove with one signature that a private key belongs to its public key. Blocks; raises BadRequest."""
     try:
         validate_private_key(key)
@@ -158,23 +158,23 @@ def validate_private(key: Private) -> None:
         raise BadRequest(f"the private key is invalid: {error}") from None
 
 
-def read_private(block: Block) -> Private:
+def parse_ca_key(block: Block) -> PrivateKey:
     """Parse and validate a CA key that is being imported. Blocks for one signature; raises BadRequest."""
     if is_pss_only(block.der):
         raise BadRequest(f"unable to import the private key: {PSS_ONLY}")
-    key = parse_private(block)
+    key = parse_private_key(block)
     validate_private(key)
     return key
 
 
-def key_block(key: Private, form: str) -> Block:
+def encode_key_block(key: PrivateKey, form: str) -> Block:
     """Encode a private key for a response, in its type's traditional format or in PKCS#8."""
-    label = _LABELS.get(kind_of(key).type)
+    label = _LABELS.get(get_key_spec(key).type)
     if form == "pkcs8" or label is None:
-        return Block("PRIVATE KEY", private_der(key))
+        return Block("PRIVATE KEY", encode_private_der(key))
     return Block(label, key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption()))
 
 
-def key_text(key: Private, form: str) -> str:
-    """Encode a private key like `key_block`, as PEM without a trailing newline."""
-    return encode_pem(*key_block(key, form))
+def encode_key_pem(key: PrivateKey, form: str) -> str:
+    """Encode a private key like `encode_key_block`, as PEM without a trailing newline."""
+    return encode_pem(*encode_key_block(key, form))

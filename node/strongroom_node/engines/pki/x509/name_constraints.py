@@ -22,7 +22,7 @@ from strongroom_node.engines.pki.x509.extensions import (
     ParsedExtensions,
     decode_name_constraints,
 )
-from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, read_address
+from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, parse_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
 
@@ -47,13 +47,13 @@ _DOMAIN: Final = re.compile(r"(?:\.?[!-)+-\-/-~]+(?:\.[!-)+-\-/-~]+)*)?")
 """Non-empty labels of visible ASCII without `*`, after an optional dot. An empty constraint matches every name."""
 
 
-class Subtrees(NamedTuple):
+class DNSConstraints(NamedTuple):
     """The DNS constraints of a CA, in lower case. If `permitted` is empty, every name that is not excluded is valid."""
 
     permitted: tuple[str, ...] = ()
     excluded: tuple[str, ...] = ()
 
-    def outside(self, hosts: Iterable[str]) -> list[str]:
+    def find_violations(self, hosts: Iterable[str]) -> list[str]:
         """Return the hosts that verifiers reject."""
         if not (self.permitted or self.excluded):
             return []
@@ -74,9 +74,9 @@ def _index_domains(domains: tuple[str, ...]) -> frozenset[str]:
     return frozenset(domain.removeprefix(".") for domain in domains)
 
 
-def decode_dns_subtrees(extensions: ParsedExtensions) -> Subtrees:
+def decode_dns_constraints(extensions: ParsedExtensions) -> DNSConstraints:
     """Return the DNS constraints of a stored issuer. Earlier releases did not limit their number."""
-    return Subtrees(
+    return DNSConstraints(
         *(
             tuple(name.content.decode("latin-1").lower() for name in names if name.tag == DNS)
             for names in decode_name_constraints(extensions, limit=sys.maxsize)
@@ -113,7 +113,7 @@ def _parse_subtree(field: str, tag: int, text: str) -> GeneralName:
         if is_mailbox(text):
             return GeneralName(EMAIL, text.encode())
         expected = "an email address or a domain"
-    elif _DOMAIN.fullmatch(text) and not (tag == URI and read_address(text)):
+    elif _DOMAIN.fullmatch(text) and not (tag == URI and parse_ip_address(text)):
         return GeneralName(tag, text.encode())
     else:
         expected = "a domain in ASCII without a wildcard, such as example.com or .example.com"
@@ -160,9 +160,9 @@ def _contains(outer: GeneralName, inner: GeneralName) -> bool:
 def encode_name_constraints(constraints: NameConstraints) -> bytes:
     """Encode the critical extension for constraints that are not empty."""
     members = [
-        der.element(tag, b"".join(der.element(der.SEQUENCE, der.element(*name)) for name in names))
+        der.encode_element(tag, b"".join(der.encode_element(der.SEQUENCE, der.encode_element(*name)) for name in names))
         for tag, names in ((PERMITTED_SUBTREES, constraints.permitted), (EXCLUDED_SUBTREES, constraints.excluded))
         if names
     ]
-    value = der.element(der.SEQUENCE, b"".join(members))
-    return der.encoded_extension(ExtensionOID.NAME_CONSTRAINTS, value, critical=True)
+    value = der.encode_element(der.SEQUENCE, b"".join(members))
+    return der.encode_raw_extension(ExtensionOID.NAME_CONSTRAINTS, value, critical=True)

@@ -31,7 +31,7 @@ LABEL_CHARACTERS_MAX: Final = 63
 _LABELS: Final = re.compile(rf"(?:[^.]{{1,{LABEL_CHARACTERS_MAX}}}\.)*[^.]{{1,{LABEL_CHARACTERS_MAX}}}")
 
 
-class Written(msgspec.Struct, frozen=True):
+class ParsedName(msgspec.Struct, frozen=True):
     """A parsed host name or email address. `host` is lowercase, without the local part or wildcard label."""
 
     text: str
@@ -49,7 +49,7 @@ class NameInvalid(ValueError):
     """The name is malformed, regardless of what a role allows."""
 
 
-def read_name(text: str) -> Written:
+def parse_name(text: str) -> ParsedName:
     """Parse a host name or an email address. Raises NameInvalid.
 
     A wildcard is a single `*` in the first label (RFC 6125, section 6.4.3), and is not allowed in an email address.
@@ -60,13 +60,13 @@ def read_name(text: str) -> Written:
     if text.count("@") > 1:
         raise NameInvalid("an email address has one @")
     if "*" not in domain:
-        return Written(text, domain, domain if at else "")
+        return ParsedName(text, domain, domain if at else "")
     label, _, host = domain.partition(".")
     if domain.count("*") > 1 or "*" in host:
         raise NameInvalid("a wildcard is one * in the first label")
     if at:
         raise NameInvalid("an email address has no wildcard")
-    return Written(text, host, wildcard=label)
+    return ParsedName(text, host, wildcard=label)
 
 
 def to_ascii(text: str) -> str:
@@ -91,11 +91,11 @@ def _is_host(text: str) -> bool:
     return _HOST.fullmatch(text) is not None
 
 
-def is_unusual_host(text: str, *, allow_underscore: bool) -> bool:
+def is_nonstandard_host(text: str, *, allow_underscore: bool) -> bool:
     """Return whether a name is a host name apart from a partial wildcard (`web*.example.com`) or underscores."""
     plain = text.replace("_", "x") if allow_underscore else text
     label, _, parent = plain.partition(".")
-    return is_host(plain) or (is_wild_label(label) and "*" not in parent and is_host(parent))
+    return is_host(plain) or (is_wildcard_label(label) and "*" not in parent and is_host(parent))
 
 
 def is_mailbox(text: str) -> bool:
@@ -115,16 +115,16 @@ def is_uri(text: str) -> bool:
     if parts is None:
         return False
     if parts["address"] is not None:
-        return isinstance(read_address(parts["address"].partition("%25")[0]), IPv6Address)
+        return isinstance(parse_ip_address(parts["address"].partition("%25")[0]), IPv6Address)
     return not parts["host"] or "" not in parts["host"].split(".")
 
 
-def is_wild_label(label: str) -> bool:
+def is_wildcard_label(label: str) -> bool:
     """Return whether a label is a valid wildcard with one `*`: `*`, `web*`, `*-1` or `w*b`."""
     return len(label) <= LABEL_CHARACTERS_MAX and _WILD_LABEL.fullmatch(label) is not None
 
 
-def read_address(text: str) -> IPv4Address | IPv6Address | None:
+def parse_ip_address(text: str) -> IPv4Address | IPv6Address | None:
     """Parse an IP address, or return None if the text is not one."""
     if ":" not in text and not text[-1:].isdigit():
         return None  # fast path for host names, which the library takes 30 us to reject
@@ -134,9 +134,9 @@ def read_address(text: str) -> IPv4Address | IPv6Address | None:
         return None
 
 
-def written_address(text: str) -> str:
+def canonicalize_ip_address(text: str) -> str:
     """Return the canonical form of an IP address, or "" for other text. An IPv4-mapped address becomes IPv4."""
-    address = read_address(text)
+    address = parse_ip_address(text)
     if isinstance(address, IPv6Address):
         address = address.ipv4_mapped or address
     return "" if address is None else str(address)

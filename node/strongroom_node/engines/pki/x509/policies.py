@@ -12,7 +12,7 @@ NOTICE_CHARACTERS_MAX: Final = 200
 """The limit on DisplayText in RFC 5280, section 4.2.1.4."""
 
 
-class Policy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+class CertificatePolicy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """One policy in Vault's JSON format."""
 
     oid: str
@@ -20,7 +20,7 @@ class Policy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     cps: str = ""
 
 
-class Policies(Field):
+class PolicyListField(Field):
     """A list of OIDs, or of objects with `oid`, `notice` and `cps`. The role stores each as a string: OID or JSON."""
 
     __slots__ = ()
@@ -42,10 +42,10 @@ _LIST: Final = StringList()
 
 
 def _encode_policy(item: dict[str, Any]) -> str:
-    return msgspec.json.encode(msgspec.convert(item, Policy)).decode()
+    return msgspec.json.encode(msgspec.convert(item, CertificatePolicy)).decode()
 
 
-def read_oid(text: str) -> x509.ObjectIdentifier:
+def parse_oid(text: str) -> x509.ObjectIdentifier:
     """Parse a dotted object identifier. Raises BadRequest."""
     try:
         return x509.ObjectIdentifier(text.strip())
@@ -53,12 +53,12 @@ def read_oid(text: str) -> x509.ObjectIdentifier:
         raise BadRequest(f'"{text[:64]}" could not be parsed as a valid oid') from None
 
 
-def read_policy(text: str) -> x509.PolicyInformation:
+def parse_policy(text: str) -> x509.PolicyInformation:
     """Parse a policy from the string that a role stores. Raises BadRequest."""
     if not text.startswith("{"):
-        return x509.PolicyInformation(read_oid(text), None)
+        return x509.PolicyInformation(parse_oid(text), None)
     try:
-        policy = msgspec.json.decode(text, type=Policy)
+        policy = msgspec.json.decode(text, type=CertificatePolicy)
     except msgspec.MsgspecError as error:
         raise BadRequest(f"policy_identifiers: {error}") from None
     if len(policy.notice) > NOTICE_CHARACTERS_MAX:
@@ -67,4 +67,4 @@ def read_policy(text: str) -> x509.PolicyInformation:
         raise BadRequest("policy_identifiers: cps is the address of a page, in ASCII")
     said: list[str | x509.UserNotice] = [policy.cps] if policy.cps else []
     said += [x509.UserNotice(None, policy.notice)] if policy.notice else []
-    return x509.PolicyInformation(read_oid(policy.oid), said or None)
+    return x509.PolicyInformation(parse_oid(policy.oid), said or None)

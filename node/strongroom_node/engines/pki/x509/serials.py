@@ -14,7 +14,7 @@ MINUTE_DIGITS: Final = 8
 _WRITTEN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{DIGITS}}}")
 
 
-def new_serial(now: int) -> int:
+def generate_serial(now: int) -> int:
     """Generate a serial number from the minute of issuance (4 bytes), the second (1 byte) and 15 random bytes.
 
     Certificates issued at about the same time are adjacent in the store, so consecutive writes touch the same pages.
@@ -23,17 +23,17 @@ def new_serial(now: int) -> int:
     return int.from_bytes(minute.to_bytes(4) + bytes((second,)) + random_bytes(15))
 
 
-def serial_key(number: int) -> str:
+def format_serial_key(number: int) -> str:
     """Format a serial number as a storage key."""
     return f"{number:0{DIGITS}x}"
 
 
-def serial_text(number: int) -> str:
+def format_serial(number: int) -> str:
     """Format a serial number for a response: `0a:1b:…`. A negative one, as some old CAs have, loses its sign."""
     return abs(number).to_bytes(max(1, (number.bit_length() + 7) // 8)).hex(":")
 
 
-def read_serial(text: str) -> int | None:
+def parse_serial(text: str) -> int | None:
     """Parse a hexadecimal serial number, with optional colons or dashes. Return None if it is invalid."""
     digits = text.replace(":", "").replace("-", "")
     return int(digits, 16) if _WRITTEN.fullmatch(digits) else None

@@ -47,11 +47,11 @@ class DistinguishedName:
     def attributes(self) -> tuple[Attribute, ...]:
         """Return all attributes in their encoded order. Raises DERInvalid."""
         attributes: list[Attribute] = []
-        for rdn in der.split(der.decode(self.encoded, der.SEQUENCE, "a name"), "a name", ATTRIBUTES_MAX):
+        for rdn in der.split_elements(der.decode(self.encoded, der.SEQUENCE, "a name"), "a name", ATTRIBUTES_MAX):
             if rdn.tag != der.SET:
                 raise der.DERInvalid("a name is malformed")
-            for member in der.split(rdn.content, "a name", ATTRIBUTES_MAX):
-                oid, value = der.unpack(member, "an attribute of a name", der.OBJECT_IDENTIFIER, None)[:2]
+            for member in der.split_elements(rdn.content, "a name", ATTRIBUTES_MAX):
+                oid, value = der.unpack_sequence(member, "an attribute of a name", der.OBJECT_IDENTIFIER, None)[:2]
                 attributes.append((der.decode_oid(oid), _decode_string(value)))
             if len(attributes) > ATTRIBUTES_MAX:
                 raise der.DERInvalid(f"a name has more than {ATTRIBUTES_MAX} attributes")
@@ -76,7 +76,7 @@ class DistinguishedName:
         return ",".join(f"{label}={value}" for label, value in reversed(labels))
 
 
-EMPTY_NAME: Final = DistinguishedName(der.element(der.SEQUENCE, b""))
+EMPTY_NAME: Final = DistinguishedName(der.encode_element(der.SEQUENCE, b""))
 
 
 def _decode_string(value: der.Element) -> str:
@@ -96,5 +96,5 @@ def encode_rdn(oid: x509.ObjectIdentifier, values: Iterable[str]) -> bytes:
     members = []
     for value in values:
         tag = der.PRINTABLE_STRING if _PRINTABLE.fullmatch(value) else der.UTF8_STRING
-        members.append(der.element(der.SEQUENCE, der.encode_oid(oid) + der.element(tag, value.encode())))
-    return der.element(der.SET, b"".join(sorted(members))) if members else b""
+        members.append(der.encode_element(der.SEQUENCE, der.encode_oid(oid) + der.encode_element(tag, value.encode())))
+    return der.encode_element(der.SET, b"".join(sorted(members))) if members else b""

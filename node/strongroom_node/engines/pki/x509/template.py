@@ -9,8 +9,8 @@ import msgspec
 from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID, NameOID
 
-from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.role_policy import Allowed
+from strongroom_node.engines.pki.records import CertificateURLs, Role
+from strongroom_node.engines.pki.role_policy import ApprovedRequest
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import (
@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.x509.extensions import (
     check_extensions,
     decode_basic_constraints,
 )
-from strongroom_node.engines.pki.x509.policies import read_oid, read_policy
+from strongroom_node.engines.pki.x509.policies import parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
 from strongroom_node.sdk.errors import BadRequest
 
@@ -82,7 +82,7 @@ Extensions = dict[x509.ObjectIdentifier, bytes]
 """DER-encoded extensions by OID."""
 
 
-class Contents(msgspec.Struct, frozen=True):
+class CertificateTemplate(msgspec.Struct, frozen=True):
     """The contents of a certificate apart from its key and issuer. The subject is DER; times are Unix seconds."""
 
     subject: bytes
@@ -91,7 +91,7 @@ class Contents(msgspec.Struct, frozen=True):
     extensions: Extensions
 
 
-def _encode_subject(role: Role, allowed: Allowed) -> bytes:
+def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
     """Encode the subject. Raises BadRequest."""
     rdns = _encode_role(role)[0]
     if allowed.common_name:
@@ -102,22 +102,22 @@ def _encode_subject(role: Role, allowed: Allowed) -> bytes:
         rdns += encode_rdn(NameOID.SERIAL_NUMBER, (allowed.serial_number,))
     for user_id in allowed.user_ids:
         rdns += encode_rdn(NameOID.USER_ID, (user_id,))
-    return der.element(der.SEQUENCE, rdns)
+    return der.encode_element(der.SEQUENCE, rdns)
 
 
-def _encode_alternative_names(allowed: Allowed) -> bytes:
+def _encode_alternative_names(allowed: ApprovedRequest) -> bytes:
     """Encode the SANs that `decide` allowed, or return b"" if there are none. Raises BadRequest."""
     names = [_encode_other_name(oid, value) for oid, value in allowed.others]
-    names += [der.element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
-    names += [der.element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
-    names += [der.element(IP, ip_address(address).packed) for address in allowed.addresses]
-    names += [der.element(URI, uri.encode("ascii")) for uri in allowed.uris]
-    return der.element(der.SEQUENCE, b"".join(names)) if names else b""
+    names += [der.encode_element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
+    names += [der.encode_element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]
+    names += [der.encode_element(IP, ip_address(address).packed) for address in allowed.addresses]
+    names += [der.encode_element(URI, uri.encode("ascii")) for uri in allowed.uris]
+    return der.encode_element(der.SEQUENCE, b"".join(names)) if names else b""
 
 
 def _encode_other_name(oid: str, value: str) -> bytes:
-    explicit_value = der.element(0xA0, der.element(der.UTF8_STRING, value.encode()))
-    return der.element(OTHER_NAME, der.encode_oid(read_oid(oid)) + explicit_value)
+    explicit_value = der.encode_element(0xA0, der.encode_element(der.UTF8_STRING, value.encode()))
+    return der.encode_element(OTHER_NAME, der.encode_oid(parse_oid(oid)) + explicit_value)
 
 
 def parse_key_usage(names: Iterable[str]) -> set[str]:
@@ -153,12 +153,12 @@ def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
     names = {name for flag, name in _FLAGS.items() if getattr(role, flag)}
     names |= {name.strip().lower() for name in role.ext_key_usage}
     usages = [oid for name, oid in _EXTENDED.items() if name in names]
-    usages += [read_oid(text) for text in role.ext_key_usage_oids]
+    usages += [parse_oid(text) for text in role.ext_key_usage_oids]
     return x509.ExtendedKeyUsage(dict.fromkeys(usages)) if usages else None
 
 
 @lru_cache(maxsize=ENCODED_MAX)
-def address_extensions(addresses: Addresses) -> Extensions:
+def encode_url_extensions(addresses: CertificateURLs) -> Extensions:
     """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
     places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
     places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
@@ -190,21 +190,23 @@ def _encode_role(role: Role) -> tuple[bytes, Extensions]:
     if (extended := _build_extended_key_usage(role)) is not None:
         _add_extension(extensions, extended)
     if role.policy_identifiers:
-        _add_extension(extensions, x509.CertificatePolicies(map(read_policy, role.policy_identifiers)))
+        _add_extension(extensions, x509.CertificatePolicies(map(parse_policy, role.policy_identifiers)))
     return rdns, extensions
 
 
-def leaf_contents(role: Role, allowed: Allowed, addresses: Addresses, csr: CSR | None = None) -> Contents:
+def build_leaf_template(
+    role: Role, allowed: ApprovedRequest, addresses: CertificateURLs, csr: CSR | None = None
+) -> CertificateTemplate:
     """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
     names, extensions = _encode_alternative_names(allowed), _encode_role(role)[1].copy()
     subject = _encode_subject(role, allowed) if csr is None else csr.subject.encoded
     if names:
         oid, is_critical = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, subject == EMPTY_NAME.encoded
-        extensions[oid] = der.encoded_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
+        extensions[oid] = der.encode_raw_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
     if csr is not None:
         _copy_extensions(csr, extensions)
-    extensions.update(address_extensions(addresses))
-    return Contents(subject, allowed.lifetime.begins, allowed.lifetime.ends, extensions)
+    extensions.update(encode_url_extensions(addresses))
+    return CertificateTemplate(subject, allowed.lifetime.begins, allowed.lifetime.ends, extensions)
 
 
 def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
@@ -221,4 +223,4 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
 
 
 def _add_extension(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
-    made[extension.oid] = der.extension(extension, critical=critical)
+    made[extension.oid] = der.encode_extension(extension, critical=critical)

@@ -20,22 +20,22 @@ _LATEST: Final = 253_402_300_799
 _WARNINGS_MAX: Final = 256
 
 
-class Refusal(NamedTuple):
+class RuleViolation(NamedTuple):
     """The reason for rejecting a request: Vault's error message, and the rule that was violated."""
 
     text: str
     rule: str
 
 
-class Refused(Exception):
+class IssuanceRejected(Exception):
     """A certificate cannot be issued."""
 
     def __init__(self, text: str, rule: str) -> None:
         super().__init__(text)
-        self.refusal = Refusal(text, rule)
+        self.refusal = RuleViolation(text, rule)
 
 
-class Wish(msgspec.Struct, frozen=True):
+class ValidityRequest(msgspec.Struct, frozen=True):
     """The requested validity: a TTL in seconds, and timestamps in RFC 3339."""
 
     ttl: int = 0
@@ -43,7 +43,7 @@ class Wish(msgspec.Struct, frozen=True):
     not_after: str = ""
 
 
-class Limits(msgspec.Struct, frozen=True):
+class ValidityLimits(msgspec.Struct, frozen=True):
     """The validity limits of the mount and the issuer. `issuer_ends` is None for a root, which has no issuer."""
 
     ttl_default: int
@@ -52,7 +52,7 @@ class Limits(msgspec.Struct, frozen=True):
     behavior: str = "err"
 
 
-class Lifetime(msgspec.Struct, frozen=True):
+class ValidityPeriod(msgspec.Struct, frozen=True):
     """A validity period, with the warnings from computing it."""
 
     begins: int
@@ -60,80 +60,82 @@ class Lifetime(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
-def read_moment(text: str, field: str) -> int:
-    """Parse an RFC 3339 timestamp into Unix seconds. Raises Refused."""
+def parse_timestamp(text: str, field: str) -> int:
+    """Parse an RFC 3339 timestamp into Unix seconds. Raises IssuanceRejected."""
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
         moment = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is rejected below
     if moment.tzinfo is None or not _EARLIEST <= (seconds := int(moment.timestamp())) <= _LATEST:
         shown = text[:64]
-        raise Refused(
+        raise IssuanceRejected(
             f'parsing time "{shown}" as "2006-01-02T15:04:05Z07:00": cannot parse "{shown}" as "2006"',
             f"{field}: a time looks like 2030-01-31T00:00:00Z",
         )
     return seconds
 
 
-def shown_moment(seconds: int) -> str:
+def format_timestamp(seconds: int) -> str:
     """Format Unix seconds as an RFC 3339 timestamp in UTC."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def lifetime(role: Role, wish: Wish, limits: Limits, now: int) -> Lifetime:
-    """Compute the validity period of a certificate. Raises Refused."""
+def compute_validity(role: Role, wish: ValidityRequest, limits: ValidityLimits, now: int) -> ValidityPeriod:
+    """Compute the validity period of a certificate. Raises IssuanceRejected."""
     begins, backdating = _choose_not_before(role, wish, now)
     ends, warnings = _choose_not_after(role, wish, limits, now)
     if limits.issuer_ends is not None:
         ends = _limit_to_issuer_expiry(ends, limits.issuer_ends, limits.behavior, now)
-    if role.not_after_bound not in NOT_AFTER_BOUNDS and ends > read_moment(role.not_after_bound, "not_after_bound"):
-        raise Refused(
+    if role.not_after_bound not in NOT_AFTER_BOUNDS and ends > parse_timestamp(role.not_after_bound, "not_after_bound"):
+        raise IssuanceRejected(
             f"not_after_bound is set to {role.not_after_bound}. Cannot satisfy request as that would result in "
-            f"notAfter of {shown_moment(ends)} that is beyond the maximum timestamp of {role.not_after_bound}",
+            f"notAfter of {format_timestamp(ends)} that is beyond the maximum timestamp of {role.not_after_bound}",
             f"not_after_bound: no certificate ends after {role.not_after_bound}",
         )
-    return Lifetime(begins, ends, warnings + backdating)
+    return ValidityPeriod(begins, ends, warnings + backdating)
 
 
-def _choose_not_before(role: Role, wish: Wish, now: int) -> tuple[int, tuple[str, ...]]:
-    """Return the start of the validity period, and warnings. Raises Refused."""
+def _choose_not_before(role: Role, wish: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
+    """Return the start of the validity period, and warnings. Raises IssuanceRejected."""
     default = max(now - (role.not_before_duration or 30), _EARLIEST)
     if role.not_before:
-        return read_moment(role.not_before, "not_before"), ()
+        return parse_timestamp(role.not_before, "not_before"), ()
     if not wish.not_before:
         return default, ()
     if role.not_before_bound == "forbid":
-        raise Refused(
+        raise IssuanceRejected(
             "not_before_bound is set to forbid. not_before cannot be provided.",
             "not_before_bound: the role says when certificates begin",
         )
-    begins = read_moment(wish.not_before, "not_before")
+    begins = parse_timestamp(wish.not_before, "not_before")
     if role.not_before_bound == "duration" and begins < now - role.not_before_duration:
-        raise Refused(
+        raise IssuanceRejected(
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of "
-            f"{shown_moment(begins)} that is older than the allowed not_before_duration of "
+            f"{format_timestamp(begins)} that is older than the allowed not_before_duration of "
             f"{format_duration(role.not_before_duration)}",
             "not_before_bound: a certificate begins at most not_before_duration ago",
         )
     if begins < default and role.not_before_bound == "permit" and not role.allow_backdating:
         warning = (
-            f"not_before was moved to {shown_moment(default)}: the role backdates certificates by at most "
+            f"not_before was moved to {format_timestamp(default)}: the role backdates certificates by at most "
             "not_before_duration, unless it has allow_backdating=true"
         )
         return default, (warning,)
     return begins, ()
 
 
-def _choose_not_after(role: Role, wish: Wish, limits: Limits, now: int) -> tuple[int, tuple[str, ...]]:
+def _choose_not_after(
+    role: Role, wish: ValidityRequest, limits: ValidityLimits, now: int
+) -> tuple[int, tuple[str, ...]]:
     if wish.not_after and not role.not_after and role.not_after_bound == "forbid":
-        raise Refused(
+        raise IssuanceRejected(
             "not_after_bound is set to forbid. not_after cannot be provided.",
             "not_after_bound: the role says when certificates end",
         )
     fixed = role.not_after or wish.not_after
-    ends = read_moment(fixed, "not_after") if fixed else 0
+    ends = parse_timestamp(fixed, "not_after") if fixed else 0
     if wish.ttl and fixed:
-        raise Refused(
+        raise IssuanceRejected(
             "Either ttl or not_after should be provided. Both should not be provided in the same request.",
             "ttl: it excludes not_after, of the request and of the role",
         )
@@ -144,9 +146,9 @@ def _choose_not_after(role: Role, wish: Wish, limits: Limits, now: int) -> tuple
     if not fixed:
         return now + ttl, warnings
     if role.not_after_bound == "ttl-limited" and not role.not_after and ends > now + ttl:
-        raise Refused(
+        raise IssuanceRejected(
             "not_after_bound is set to ttl-limited. Cannot satisfy request as that would result in notAfter of "
-            f"{shown_moment(ends)} that is beyond the TTL of {format_duration(ttl)}",
+            f"{format_timestamp(ends)} that is beyond the TTL of {format_duration(ttl)}",
             "not_after_bound: a certificate lasts no longer than the role's ttl",
         )
     return ends, () if wish.not_after else warnings
@@ -161,17 +163,17 @@ def _format_ttl_warning(ttl: int, longest: int) -> tuple[str, ...]:
 
 def _limit_to_issuer_expiry(ends: int, issuer_ends: int, behavior: str, now: int) -> int:
     if issuer_ends <= now:
-        raise Refused(
-            f"cannot satisfy request, as the CA certificate has expired at {shown_moment(issuer_ends)}",
+        raise IssuanceRejected(
+            f"cannot satisfy request, as the CA certificate has expired at {format_timestamp(issuer_ends)}",
             "leaf_not_after_behavior: an issuer that has ended signs nothing",
         )
     if ends <= issuer_ends or behavior == "permit":
         return ends
     if behavior == "truncate":
         return issuer_ends
-    raise Refused(
-        f"cannot satisfy request, as TTL would result in notAfter of {shown_moment(ends)} that is beyond the "
-        f"expiration of the CA certificate at {shown_moment(issuer_ends)}",
+    raise IssuanceRejected(
+        f"cannot satisfy request, as TTL would result in notAfter of {format_timestamp(ends)} that is beyond the "
+        f"expiration of the CA certificate at {format_timestamp(issuer_ends)}",
         "leaf_not_after_behavior: a certificate that outlives its issuer is refused, unless the issuer says truncate "
         "or permit",
     )

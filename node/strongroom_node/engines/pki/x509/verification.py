@@ -11,7 +11,7 @@ from cryptography.x509.oid import PublicKeyAlgorithmOID
 from cryptography.x509.oid import SignatureAlgorithmOID as Signature
 
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.engines.pki.x509.keypair import Public, family
+from strongroom_node.engines.pki.x509.keypair import PublicKey, get_key_type
 
 _KEY_ALGORITHMS: Final = (
     PublicKeyAlgorithmOID.EC_PUBLIC_KEY,
@@ -73,7 +73,7 @@ class SignedData(NamedTuple):
 
 def split_signed(data: bytes, what: str) -> SignedData:
     """Split a CSR or a certificate into its signed body, algorithm and signature. Raises DERInvalid."""
-    parts = der.split(der.decode(data, der.SEQUENCE, what), what)
+    parts = der.split_elements(der.decode(data, der.SEQUENCE, what), what)
     if [part.tag for part in parts] != [der.SEQUENCE, der.SEQUENCE, der.BIT_STRING]:
         raise der.DERInvalid(f"{what} is malformed")
     return SignedData(parts[0], parts[1], parts[2].content[1:])
@@ -81,21 +81,21 @@ def split_signed(data: bytes, what: str) -> SignedData:
 
 def decode_key_algorithm(key_info: der.Element) -> x509.ObjectIdentifier:
     """Return the algorithm of a SubjectPublicKeyInfo. Raises DERInvalid."""
-    return _decode_algorithm(der.unpack(key_info, "the public key", der.SEQUENCE, der.BIT_STRING)[0])[0]
+    return _decode_algorithm(der.unpack_sequence(key_info, "the public key", der.SEQUENCE, der.BIT_STRING)[0])[0]
 
 
-def load_public_key(key_info: der.Element) -> Public:
+def load_public_key(key_info: der.Element) -> PublicKey:
     """Load an RSA, EC or Ed25519 key from an untrusted SubjectPublicKeyInfo. Raises DERInvalid."""
     algorithm = decode_key_algorithm(key_info)
     if algorithm not in _KEY_ALGORITHMS:
         raise der.DERInvalid(f"unknown key type {algorithm.dotted_string}: keys are RSA, EC or Ed25519")
     try:
-        return cast("Public", load_der_public_key(key_info.der))
+        return cast("PublicKey", load_der_public_key(key_info.der))
     except (ValueError, UnsupportedAlgorithm):
         raise der.DERInvalid("the public key is malformed, or is on an unsupported curve") from None
 
 
-def verify_signature(signed: SignedData, key: Public, *, allow_sha1: bool = False) -> None:
+def verify_signature(signed: SignedData, key: PublicKey, *, allow_sha1: bool = False) -> None:
     """Verify the signature of a CSR or a certificate. Raises SignatureInvalid or DERInvalid.
 
     SHA-1 is safe for a CSR: its signature only proves possession of the key, and a collision gains the signer nothing.
@@ -103,7 +103,7 @@ def verify_signature(signed: SignedData, key: Public, *, allow_sha1: bool = Fals
     key_type, digest, arguments = _select_scheme(signed.algorithm)
     if digest is _SHA1 and not allow_sha1:
         raise SignatureInvalid("SHA-1 is not accepted in the signature of a certificate")
-    if key_type != family(key):
+    if key_type != get_key_type(key):
         raise SignatureInvalid("the signature algorithm does not match the key")
     try:
         key.verify(signed.signature, signed.body.der, *arguments)
@@ -112,7 +112,7 @@ def verify_signature(signed: SignedData, key: Public, *, allow_sha1: bool = Fals
 
 
 def _decode_algorithm(identifier: der.Element) -> tuple[x509.ObjectIdentifier, list[der.Element]]:
-    oid, *parameters = der.unpack(identifier, "an algorithm identifier", der.OBJECT_IDENTIFIER)
+    oid, *parameters = der.unpack_sequence(identifier, "an algorithm identifier", der.OBJECT_IDENTIFIER)
     return der.decode_oid(oid), parameters
 
 
@@ -134,10 +134,10 @@ def _select_scheme(algorithm: der.Element) -> tuple[str, hashes.HashAlgorithm | 
 def _decode_pss_hashes(parameters: der.Element) -> tuple[hashes.HashAlgorithm, hashes.HashAlgorithm]:
     """Return the hashes of the message and of the mask (RFC 4055, section 3.1)."""
     digests: dict[int, hashes.HashAlgorithm] = {_PSS_HASH_TAG: _SHA1, _PSS_MASK_TAG: _SHA1}
-    for member in der.unpack(parameters, "the PSS parameters"):
+    for member in der.unpack_sequence(parameters, "the PSS parameters"):
         if member.tag not in digests:
             continue
-        identifiers = der.split(member.content, "the PSS parameters")
+        identifiers = der.split_elements(member.content, "the PSS parameters")
         if member.tag == _PSS_MASK_TAG and identifiers:
             identifiers = _decode_algorithm(identifiers[0])[1]  # the parameter of MGF1
         digest = _PSS_HASHES.get(_decode_algorithm(identifiers[0])[0].dotted_string) if identifiers else None

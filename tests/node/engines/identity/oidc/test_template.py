@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from strongroom_node.engines.identity.oidc.template import check, decoded, fill
+from strongroom_node.engines.identity.oidc.template import decode_template, render_claims, validate_template
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import BadRequest
 
@@ -37,12 +37,12 @@ ANN = IdentityContext(
     ],
 )
 def test_every_selector(selector, value):
-    assert fill(f'{{"v": {{{{ {selector} }}}}}}', ANN, 1000) == {"v": value}
+    assert render_claims(f'{{"v": {{{{ {selector} }}}}}}', ANN, 1000) == {"v": value}
 
 
 @pytest.mark.parametrize("name", ['"', "\\", '", "admin": true, "x": "', "{{time.now}}", "\u2028", "\0"])
 def test_no_name_becomes_a_claim(name):
-    assert fill('{"n": {{identity.entity.name}}}', IdentityContext("1", name), 0) == {"n": name}
+    assert render_claims('{"n": {{identity.entity.name}}}', IdentityContext("1", name), 0) == {"n": name}
 
 
 @pytest.mark.parametrize(
@@ -61,10 +61,10 @@ def test_no_name_becomes_a_claim(name):
 )
 def test_templates_that_are_refused_when_they_are_written(template):
     with pytest.raises(BadRequest):
-        check(template)
+        validate_template(template)
 
 
 def test_base64_is_read_too():
-    assert decoded(base64.b64encode(b'{"a": 1}').decode()) == '{"a": 1}'
-    assert check("") == ()
-    assert check('{"a": 1, "b": {}}') == ("a", "b")
+    assert decode_template(base64.b64encode(b'{"a": 1}').decode()) == '{"a": 1}'
+    assert validate_template("") == ()
+    assert validate_template('{"a": 1, "b": {}}') == ("a", "b")

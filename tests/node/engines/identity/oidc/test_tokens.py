@@ -130,4 +130,4 @@ async def test_rsa_signs_off_the_event_loop(harness, monkeypatch):
         type(system), "run_blocking", lambda self, work, *args: (ran.append(work), run(self, work, *args))[1]
     )
     await harness.read("token/r", harness.ann)
-    assert [work.__name__ for work in ran] == [keyring.KeyRing.sign.__name__]
+    assert [work.__name__ for work in ran] == [keyring.LoadedNamedKey.sign.__name__]

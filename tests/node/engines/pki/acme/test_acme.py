@@ -20,13 +20,13 @@ from support.lax_der import CSR_VARIANTS, build_lax_csr
 from support.loopback import LoopbackServer
 from support.pki import HIERARCHIES
 
-from strongroom_node.engines.pki import tend
+from strongroom_node.engines.pki import run_periodic_work
 from strongroom_node.engines.pki.acme import challenges, orders, quotas, service
-from strongroom_node.engines.pki.acme.nonces import made_at, make_nonce
-from strongroom_node.engines.pki.acme.problems import Problem
+from strongroom_node.engines.pki.acme.nonces import generate_nonce, verify_nonce
+from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import ACCOUNTS, Config
-from strongroom_node.engines.pki.issuance import issuing_by
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.issuance import resolve_signing_issuer
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.records import Records
@@ -42,7 +42,7 @@ def hierarchy(request):
 @pytest.fixture
 async def acme(authority, monkeypatch):
     """A mount with ACME, a name server and a web server; validation may connect to loopback."""
-    monkeypatch.setattr(challenges, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(challenges, "RETRY_DELAY_SECONDS", 0)
     await authority.request("update", "config/cluster", {"path": BASE})
     await authority.request(
         "update", "roles/web", {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "any"}
@@ -143,7 +143,7 @@ async def test_a_name_that_is_not_proved_gets_no_certificate(acme, client):
         "invalid",
         "urn:ietf:params:acme:error:incorrectResponse",
     )
-    assert acme.web.connections == challenges.TRIES
+    assert acme.web.connections == challenges.ATTEMPTS_MAX
     assert (await client.post(location))[1]["status"] == "invalid"
 
 
@@ -151,15 +151,15 @@ async def test_an_order_gets_one_certificate(acme, client, monkeypatch):
     """Also if it is finalized twice at the same time, as a client does that was not answered soon enough."""
     _, order, _ = await client.order("a.test")
     await prove(client, order)
-    sign, answers = acme.engine.follow, []
+    sign, answers = acme.engine.run_steps, []
 
     async def finalized_meanwhile(*arguments):
-        monkeypatch.setattr(acme.engine, "follow", sign)
+        monkeypatch.setattr(acme.engine, "run_steps", sign)
         client.nonce = ""
         answers.append(await client.post(order["finalize"], {"csr": make_csr(["a.test"])}))
         return await sign(*arguments)
 
-    monkeypatch.setattr(acme.engine, "follow", finalized_meanwhile)
+    monkeypatch.setattr(acme.engine, "run_steps", finalized_meanwhile)
     status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
     assert (status, problem["type"]) == (403, "urn:ietf:params:acme:error:orderNotReady")
     assert [answer[0] for answer in answers] == [200]
@@ -181,7 +181,7 @@ async def test_accounts_are_tidied_when_their_certificates_have_ended(acme, clie
         return status["total_acme_account_count"] - status["acme_account_deleted_count"]
 
     assert await left() == 2
-    day, longest = 24 * 3600, acme.engine.limits().ttl_max
+    day, longest = 24 * 3600, acme.engine.get_validity_limits().ttl_max
     acme.clock.advance(made.not_valid_after_utc.timestamp() + day - acme.clock() - 60)
     assert await left() == 2
     acme.clock.advance(120)
@@ -277,23 +277,23 @@ async def test_an_order_does_not_get_around_the_times_of_the_role(acme):
         ("notBefore", -25 * hour, 400),
         ("notBefore", 0, 201),
     ):
-        sent = {"identifiers": names, field: shown_moment(now + seconds)}
+        sent = {"identifiers": names, field: format_timestamp(now + seconds)}
         assert (await client.post("new-order", sent))[0] == status, (field, seconds)
     acme.clock.advance(hour)
-    _, order, _ = await client.post("new-order", {"identifiers": names, "notBefore": shown_moment(now)})
+    _, order, _ = await client.post("new-order", {"identifiers": names, "notBefore": format_timestamp(now)})
     await prove(client, order)
     assert (await client.post(order["finalize"], {"csr": make_csr(["a.example.com"])}))[0] == 200
 
 
 async def test_an_end_in_the_role_gives_nobody_more_than_the_longest_time(acme):
     hour, now = 3600, acme.engine.now()
-    await acme.request("patch", "roles/web", {"max_ttl": "24h", "not_after_bound": shown_moment(now + 500 * hour)})
+    await acme.request("patch", "roles/web", {"max_ttl": "24h", "not_after_bound": format_timestamp(now + 500 * hour)})
     client, names = Client(acme, BASE, "roles/web/acme"), [{"type": "dns", "value": "a.example.com"}]
     await client.register()
     for hours, status in ((400, 400), (25, 400), (23, 201)):
-        sent = {"identifiers": names, "notAfter": shown_moment(now + hours * hour)}
+        sent = {"identifiers": names, "notAfter": format_timestamp(now + hours * hour)}
         assert (await client.post("new-order", sent))[0] == status, hours
-    await acme.request("patch", "roles/web", {"not_after": shown_moment(now + 400 * hour)})
+    await acme.request("patch", "roles/web", {"not_after": format_timestamp(now + 400 * hour)})
     await acme.request("update", "config/acme", {"max_ttl": "48h"})
     assert (await certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
 
@@ -314,7 +314,7 @@ async def test_certificates_last_90_days_at_most_by_default(acme, client, monkey
     assert (await days_of(by_role), await days_of(client)) == (90, 32)
     names = [{"type": "dns", "value": "a.example.com"}]
     for who, days, status in ((client, 1800, 400), (client, 33, 400), (by_role, 91, 400), (by_role, 90, 201)):
-        fields = {"identifiers": names, "notAfter": shown_moment(now + days * day)}
+        fields = {"identifiers": names, "notAfter": format_timestamp(now + days * day)}
         assert (await who.post("new-order", fields))[0] == status, days
     await acme.request("update", "config/acme", {"max_ttl": "200d"})
     assert await days_of(by_role) == 200
@@ -388,8 +388,8 @@ async def test_only_open_orders_are_limited(client, monkeypatch):
     for _ in range(3):
         await certificate(client, "a.test")
     assert [(await client.order("a.test"))[0] for _ in range(3)] == [201, 201, 429]
-    client.mounted.clock.advance(orders.ORDER_SECONDS + 1)
-    await tend(client.mounted.engine)
+    client.mounted.clock.advance(orders.ORDER_TTL_SECONDS + 1)
+    await run_periodic_work(client.mounted.engine)
     client.nonce = ""  # it is too old
     assert (await client.order("a.test"))[0] == 201
     assert len(client.mounted.view.walk("acme/open")) == 1
@@ -407,8 +407,8 @@ async def test_a_new_order_reads_none_of_those_before(client, monkeypatch):
 
 async def test_a_redirect_to_what_is_no_name_is_a_problem():
     """The system's resolver is not asked for such a name."""
-    with pytest.raises(Problem, match="has no address"):
-        await challenges.addresses_of("a..test", Config())
+    with pytest.raises(ACMEProblem, match="has no address"):
+        await challenges.resolve_allowed_addresses("a..test", Config())
 
 
 async def test_a_search_list_does_not_put_another_in_the_place_of_a_name(monkeypatch):
@@ -421,16 +421,16 @@ async def test_a_search_list_does_not_put_another_in_the_place_of_a_name(monkeyp
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (known[name], 0))]
 
     monkeypatch.setattr(socket, "getaddrinfo", ask)
-    assert await challenges.addresses_of("shop.dev", Config()) == ["192.0.2.1"]
-    assert await challenges.addresses_of("db.team", Config()) == ["10.0.0.3"], "there is no such domain"
-    with pytest.raises(Problem, match="has no address"):
-        await challenges.addresses_of("busy.dev", Config())
+    assert await challenges.resolve_allowed_addresses("shop.dev", Config()) == ["192.0.2.1"]
+    assert await challenges.resolve_allowed_addresses("db.team", Config()) == ["10.0.0.3"], "there is no such domain"
+    with pytest.raises(ACMEProblem, match="has no address"):
+        await challenges.resolve_allowed_addresses("busy.dev", Config())
 
 
 def test_a_nonce_has_one_spelling():
-    nonce = make_nonce(b"key", 1000)
-    assert made_at(b"key", nonce, 1000) == 1000
-    assert made_at(b"key", nonce + "\n" * 4, 1000) is None
+    nonce = generate_nonce(b"key", 1000)
+    assert verify_nonce(b"key", nonce, 1000) == 1000
+    assert verify_nonce(b"key", nonce + "\n" * 4, 1000) is None
 
 
 async def test_only_allowed_issuers_sign(acme, client):
@@ -544,7 +544,9 @@ async def test_an_operator_inspects_and_revokes_an_account(acme, client):
     assert (order["status"], order["identifiers"]) == ("valid", ["a.test"])
     assert int(order["cert_serial_number"].replace(":", ""), 16) == issued.serial_number
     assert datetime.fromisoformat(order["cert_expiry"]) == issued.not_valid_after_utc
-    assert (await acme.body("update", path, {"status": "revoked"}))["revoked_time"] == shown_moment(acme.engine.now())
+    assert (await acme.body("update", path, {"status": "revoked"}))["revoked_time"] == format_timestamp(
+        acme.engine.now()
+    )
     assert (await client.order("a.test"))[0] == 403
     assert (await acme.body("update", path, {"status": "valid"}))["revoked_time"] == ""
     assert (await client.post(client.kid, {"status": "deactivated"}))[0] == 200
@@ -610,7 +612,7 @@ async def test_when_to_renew(acme, client):
 
 async def test_a_certificate_that_does_not_name_its_issuers_key_has_no_renewal_information(acme):
     """Such a one is here if it was made elsewhere with the same key, and revoked here."""
-    signer, now = issuing_by(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
+    signer, now = resolve_signing_issuer(acme.engine, "default").signer, datetime.fromtimestamp(acme.engine.now(), UTC)
     public, ends = signer.private.public_key(), now + timedelta(1)
     issuer = x509.Name.from_bytes(signer.name.public_bytes())
     made = x509.CertificateBuilder(issuer, x509.Name([]), public, 8, now, ends).sign(signer.private, SHA256())
@@ -630,7 +632,7 @@ async def test_a_node_without_a_name_server_proves_nothing(acme, client, monkeyp
 async def test_what_is_over_is_removed(acme, client):
     await client.order("a.test")
     acme.clock.advance(25 * 3600)
-    await tend(acme.engine)
+    await run_periodic_work(acme.engine)
     assert [key.partition("/")[0] for key in acme.view.walk("acme")] == [
         "account",
         "due",
@@ -643,7 +645,7 @@ async def test_what_is_over_is_removed(acme, client):
     await other.register()
     await certificate(other, "a.test")
     acme.clock.advance(31 * 24 * 3600)
-    await tend(acme.engine)
+    await run_periodic_work(acme.engine)
     assert [key.partition("/")[0] for key in acme.view.walk("acme")] == ["account", "owner", "secret"]
     assert (await client.post("orders"))[1]["type"].endswith("accountDoesNotExist"), "it never got a certificate"
     assert (await client.register())[0] == 201, "and may begin anew"

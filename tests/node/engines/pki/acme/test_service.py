@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongroom_node.engines.pki.acme.records import config_of
-from strongroom_node.engines.pki.acme.service import role_of
+from strongroom_node.engines.pki.acme.records import load_acme_config
+from strongroom_node.engines.pki.acme.service import resolve_directory_role
 from strongroom_node.sdk.request import Operation, Request
 
 
@@ -11,9 +11,9 @@ from strongroom_node.sdk.request import Operation, Request
 async def test_no_certificate_lasts_longer_than_the_mount_allows_acme(authority, of_role, lasts):
     await authority.request("update", "roles/web", {"max_ttl": of_role})
     await authority.request("update", "config/acme", {"max_ttl": "1h"})
-    config = config_of(authority.engine)
+    config = load_acme_config(authority.engine)
     assert (await authority.body("read", "config/acme"))["max_ttl"] == 3600
     for name in ("web", ""):
         request = Request(Operation.UPDATE, "pki/acme/new-order", fields={"role": name} if name else {})
-        _, role, _ = role_of(request, authority.engine, config)
+        _, role, _ = resolve_directory_role(request, authority.engine, config)
         assert role.max_ttl == (lasts if name else 3600)

@@ -13,7 +13,7 @@ from support import keys
 from support.certificates import Authority
 
 from strongroom_node.engines.pki import chains
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
@@ -140,14 +140,14 @@ async def test_revoke_with_key_needs_more_than_the_public_key(pki):
 
 
 async def test_each_signature_is_verified_once_and_off_the_event_loop(pki, monkeypatch):
-    checks, is_signed_by = [], Certificate.is_signed_by
+    checks, is_signed_by = [], ParsedCertificate.is_signed_by
 
     def record(child, parent):
         checks.append((child, parent))
         assert threading.current_thread() is not threading.main_thread()
         return is_signed_by(child, parent)
 
-    monkeypatch.setattr(Certificate, "is_signed_by", record)
+    monkeypatch.setattr(ParsedCertificate, "is_signed_by", record)
     for _ in range(2):
         roots = [Authority() for _ in range(4)]  # the same subject, so each is a possible parent of every child
         children = [Authority("Child", root) for root in roots]
@@ -175,7 +175,7 @@ def build_mesh():
     variants = [Authority("One", two, key=one.key, days=12), Authority("Two", one, key=two.key, days=13)]
     variants += [Authority("One", key=one.key, days=14), Authority("One", days=15)]
     everyone = [one, two, *variants, Authority("Below", one, days=8), Authority("Below", two, days=9)]
-    return {str(number): Certificate(encode_der(each.certificate)) for number, each in enumerate(everyone)}
+    return {str(number): ParsedCertificate(encode_der(each.certificate)) for number, each in enumerate(everyone)}
 
 
 MESH = build_mesh()

@@ -9,13 +9,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key, load_pem_private_key
 
 from strongroom_node.engines.pki import issuance
-from strongroom_node.engines.pki.inventory import index_keys, names_of
+from strongroom_node.engines.pki.inventory import build_index_keys, extract_indexed_names
 from strongroom_node.engines.pki.paths import issue
 from strongroom_node.engines.pki.x509 import csr as csr_parser
 from strongroom_node.engines.pki.x509 import keypair
-from strongroom_node.engines.pki.x509.certificate import Certificate
-from strongroom_node.engines.pki.x509.name_constraints import Subtrees
-from strongroom_node.engines.pki.x509.signer import Signer
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.name_constraints import DNSConstraints
+from strongroom_node.engines.pki.x509.signer import CASigner
 from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -71,15 +71,15 @@ async def test_hosts_that_the_issuer_may_not_vouch_for(pki):
 
 def test_subtrees():
     hosts = ["a.test", "x.a.test", "b.test", "ab.test"]
-    assert Subtrees().outside(hosts) == []
-    assert Subtrees(permitted=("a.test",)).outside(hosts) == ["b.test", "ab.test"]
-    assert Subtrees(permitted=("",), excluded=(".b.test",)).outside(hosts) == ["b.test"]
+    assert DNSConstraints().find_violations(hosts) == []
+    assert DNSConstraints(permitted=("a.test",)).find_violations(hosts) == ["b.test", "ab.test"]
+    assert DNSConstraints(permitted=("",), excluded=(".b.test",)).find_violations(hosts) == ["b.test"]
 
 
 async def test_many_take_each_step_together(authority, role, monkeypatch):
     """What each of them costs rests on it: see `Together`."""
     steps = []
-    for place, name in ((keypair, "make"), (csr_parser, "verify_signature"), (issuance, "decide"), (Signer, "sign")):
+    for place, name in ((keypair, "make"), (csr_parser, "verify_signature"), (issuance, "decide"), (CASigner, "sign")):
 
         def noted(*args, name=name, work=getattr(place, name), **kwargs):
             steps.append(name)
@@ -98,13 +98,13 @@ async def test_many_take_each_step_together(authority, role, monkeypatch):
 async def test_an_issuer_that_is_revoked_while_a_key_is_made_signs_nothing(authority, role, monkeypatch):
     """Also what is not stored, where no transaction would look again."""
     await role(no_store=True)
-    make = issue.make_key
+    make = issue.generate_private_key
 
     async def make_late(*args):
         await authority.request("update", "issuer/default/revoke")
         return await make(*args)
 
-    monkeypatch.setattr(issue, "make_key", make_late)
+    monkeypatch.setattr(issue, "generate_private_key", make_late)
     await refused(authority, "may not be used for issuing-certificates", common_name="a.example.com")
 
 
@@ -124,7 +124,7 @@ async def test_an_extension_that_the_engine_does_not_act_on_stays_opaque(authori
     tls_feature = raw_extension("1.3.6.1.5.5.7.1.24", "3003020101")
     fields = {"csr": csr(extensions=[tls_feature]), "ttl": "1h", "use_csr_values": True, "format": "der"}
     issued = decode_base64((await authority.body("update", path, fields))["certificate"])
-    copied = Certificate(issued).extensions.get(tls_feature[0].oid)
+    copied = ParsedCertificate(issued).extensions.get(tls_feature[0].oid)
     assert (copied and copied.value) == (None if path == "sign/r" else tls_feature[0].value)
 
 
@@ -292,7 +292,7 @@ async def test_a_certificate_stands_in_the_index_as_it_can_be_read(authority):
     serial = made["serial_number"].replace(":", "")
     keys = {
         key.removeprefix("name/")
-        for key in index_keys(0, serial, names_of(Certificate(encode_der(found))))
+        for key in build_index_keys(0, serial, extract_indexed_names(ParsedCertificate(encode_der(found))))
         if key.startswith("name/")
     }
     assert set(authority.view.walk("name")) - before == keys

@@ -5,7 +5,7 @@ from cryptography import x509
 
 from strongroom_node.engines.pki.chains import find_chains
 from strongroom_node.engines.pki.paths import root as generating
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 
@@ -17,7 +17,7 @@ def read(text):
 
 
 def parse(text):
-    return Certificate(parse_pem_blocks(text)[0].der)
+    return ParsedCertificate(parse_pem_blocks(text)[0].der)
 
 
 async def below(pki, name="Below", **fields):

@@ -14,10 +14,16 @@ from structlog.testing import capture_logs
 from support.mounted import MadeHere
 from support.pki import HIERARCHIES
 
-from strongroom_node.engines.pki import records, tend
-from strongroom_node.engines.pki.crl_publisher import PART_BYTES_MAX, WEEK_SECONDS, head_of, publish, put_new
+from strongroom_node.engines.pki import records, run_periodic_work
+from strongroom_node.engines.pki.crl_publisher import (
+    PART_BYTES_MAX,
+    WEEK_SECONDS,
+    load_crl_head,
+    publish_crl,
+    put_pending_entry,
+)
 from strongroom_node.engines.pki.paths import revoke
-from strongroom_node.engines.pki.x509.crl_builder import entry
+from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.transaction import Transaction
@@ -95,10 +101,10 @@ async def test_an_empty_signed_delta_is_served_while_deltas_are_disabled(authori
 
 async def test_those_that_wait_together_share_a_list(authority, issue):
     serials = [(await issue())["serial_number"] for _ in range(12)]
-    before = head_of(authority.engine, name_of(authority)).number
+    before = load_crl_head(authority.engine, name_of(authority)).number
     await asyncio.gather(*(authority.request("update", "revoke", {"serial_number": serial}) for serial in serials))
     assert len(await revoked(authority)) == 12
-    assert head_of(authority.engine, name_of(authority)).number - before < 12
+    assert load_crl_head(authority.engine, name_of(authority)).number - before < 12
 
 
 async def test_a_list_that_was_not_made_is_made_later(authority, issue, monkeypatch):
@@ -111,20 +117,20 @@ async def test_a_list_that_was_not_made_is_made_later(authority, issue, monkeypa
     listed = set()
     for serial in serials:
         with monkeypatch.context() as patched:
-            patched.setattr(revoke, "publish_with", stop)
+            patched.setattr(revoke, "publish_if_pending", stop)
             with pytest.raises(Unavailable):
                 await authority.request("update", "revoke", {"serial_number": serial})
         assert await revoked(authority) == listed
         if serial == serials[0]:
             await authority.request("update", "revoke", {"serial_number": serial})
         else:
-            await tend(authority.engine)
+            await run_periodic_work(authority.engine)
         listed.add(number({"serial_number": serial}))
         assert await revoked(authority) == listed
 
 
 def name_of(pki):
-    return pki.engine.issuer(pki.engine.issuers().default).authority
+    return pki.engine.get_issuer(pki.engine.get_issuer_directory().default).ca_id
 
 
 async def test_what_was_not_stored_is_revoked_by_itself(authority, issue):
@@ -251,10 +257,10 @@ async def test_deltas(authority, issue):
     made = await issue()
     await authority.request("update", "revoke", {"serial_number": made["serial_number"]})
     assert await revoked(authority) == await revoked(authority, "crl/delta") == set()
-    await tend(authority.engine)
+    await run_periodic_work(authority.engine)
     assert await revoked(authority, "crl/delta") == set(), "it is not time yet"
     authority.clock.advance(601)
-    await tend(authority.engine)
+    await run_periodic_work(authority.engine)
     assert (await revoked(authority), await revoked(authority, "crl/delta")) == (set(), {number(made)})
     delta = x509.load_der_x509_crl((await authority.request("read", "crl/delta")).raw.body)
     whole = x509.load_der_x509_crl((await authority.request("read", "crl")).raw.body)
@@ -262,17 +268,17 @@ async def test_deltas(authority, issue):
     base = delta.extensions.get_extension_for_class(x509.DeltaCRLIndicator).value.crl_number
     assert base == numbers[0] < numbers[1]
     authority.clock.advance(61 * 3600)
-    await tend(authority.engine)
+    await run_periodic_work(authority.engine)
     assert (await revoked(authority), await revoked(authority, "crl/delta")) == ({number(made)}, set())
 
 
 async def test_lists_are_renewed_before_they_end(authority):
-    first = head_of(authority.engine, name_of(authority))
-    await tend(authority.engine)
-    assert head_of(authority.engine, name_of(authority)) == first
+    first = load_crl_head(authority.engine, name_of(authority))
+    await run_periodic_work(authority.engine)
+    assert load_crl_head(authority.engine, name_of(authority)) == first
     authority.clock.advance(61 * 3600)
-    await tend(authority.engine)
-    assert head_of(authority.engine, name_of(authority)).number == first.number + 1
+    await run_periodic_work(authority.engine)
+    assert load_crl_head(authority.engine, name_of(authority)).number == first.number + 1
 
 
 async def test_a_disabled_list_is_empty_and_forgets_nothing(authority, issue):
@@ -291,39 +297,41 @@ async def test_many_entries_take_several_parts_and_are_sent_in_pieces(authority,
     from strongroom_node.engines.pki.paths import crl
 
     monkeypatch.setattr(crl_publisher, "PART_BYTES_MAX", 400)
-    monkeypatch.setattr(crl_publisher, "NEW_MAX", 60)
-    monkeypatch.setattr(crl, "WHOLE_BYTES_MAX", 1000)
+    monkeypatch.setattr(crl_publisher, "PENDING_ENTRIES_MAX", 60)
+    monkeypatch.setattr(crl, "IN_MEMORY_BYTES_MAX", 1000)
     name, now, all_serials = name_of(authority), int(authority.clock()), set()
     for turn in range(3):
         with authority.view.transaction() as tx:
             for each in range(50 + turn * 30):
                 serial = 2**150 + turn * 1000 + each
                 all_serials.add(serial)
-                crl_publisher.put_new(tx, name, now + each * DAY, f"{serial:040x}", entry(serial, now, each % 2))
+                crl_publisher.put_pending_entry(
+                    tx, name, now + each * DAY, f"{serial:040x}", encode_entry(serial, now, each % 2)
+                )
         await tx.commit()
-        await crl_publisher.publish(authority.engine, name)
+        await crl_publisher.publish_crl(authority.engine, name)
         assert await revoked(authority) == all_serials
-    assert len(head_of(authority.engine, name).parts) > 20
+    assert len(load_crl_head(authority.engine, name).parts) > 20
 
 
 async def test_entries_of_many_weeks_do_not_become_too_much_for_one_transaction(authority):
     """Each week writes its last part anew, which may be full: without a limit there would be no list any more."""
     name, now, weeks = name_of(authority), int(authority.clock()), range(140)
-    full = entry(2**150, now) * (PART_BYTES_MAX // len(entry(2**150, now)))
+    full = encode_entry(2**150, now) * (PART_BYTES_MAX // len(encode_entry(2**150, now)))
     first = now // WEEK_SECONDS
-    head = head_of(authority.engine, name)
+    head = load_crl_head(authority.engine, name)
     parts = tuple((f"{first + week:08x}/0000", len(full)) for week in weeks)
     for week, (key, _) in zip(weeks, parts, strict=True):
         with authority.view.transaction() as tx:
             tx.put(f"list/{name}/part/{key}", full)
-            put_new(tx, name, now + week * WEEK_SECONDS, f"{week:040x}", entry(2**151 + week, now))
+            put_pending_entry(tx, name, now + week * WEEK_SECONDS, f"{week:040x}", encode_entry(2**151 + week, now))
         await tx.commit()
     with authority.view.transaction() as tx:
         tx.put(f"list/{name}/head", records.encode(msgspec.structs.replace(head, parts=parts)))
     await tx.commit()
-    await publish(authority.engine, name)
+    await publish_crl(authority.engine, name)
     assert not authority.view.walk(f"list/{name}/new")
-    assert sum(size for _, size in head_of(authority.engine, name).parts) > len(full) * len(weeks)
+    assert sum(size for _, size in load_crl_head(authority.engine, name).parts) > len(full) * len(weeks)
 
 
 async def test_a_revoked_issuer_stands_on_the_list_above_it_and_issues_nothing(authority, issue):
@@ -356,7 +364,7 @@ async def test_an_issuer_is_revoked_wholly_or_not_at_all(authority, monkeypatch)
         patched.setattr(Transaction, "commit", commit_and_stop)
         with pytest.raises(Unavailable):
             await authority.request("update", f"issuer/{brought['imported_issuers'][0]}/revoke")
-    await tend(authority.engine)
+    await run_periodic_work(authority.engine)
     assert await revoked(authority) == {number(signed)}
 
 
@@ -373,14 +381,14 @@ async def test_a_revoked_issuer_never_issues_again(authority, issue):
 @pytest.mark.parametrize("path", ["issue/r", "root/sign-intermediate"])
 async def test_an_issuer_that_is_revoked_while_it_signs_issues_nothing(authority, issue, monkeypatch, path):
     csr = await authority.body("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
-    sign = authority.engine.follow
+    sign = authority.engine.run_steps
 
     async def sign_late(*args):
         monkeypatch.undo()
         await authority.request("update", "issuer/default/revoke")
         return await sign(*args)
 
-    monkeypatch.setattr(authority.engine, "follow", sign_late)
+    monkeypatch.setattr(authority.engine, "run_steps", sign_late)
     with pytest.raises(BadRequest, match="revoked meanwhile"):
         await authority.request("update", path, {"common_name": "a.test", "csr": csr["csr"]})
 

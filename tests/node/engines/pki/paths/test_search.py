@@ -4,7 +4,7 @@ import pytest
 from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki.paths import search, tidy
-from strongroom_node.engines.pki.x509.validity import shown_moment
+from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.view import StorageView
 
@@ -39,7 +39,7 @@ async def test_by_name_role_issuer_and_end(authority, issue):
     assert await found(authority, role="s") == [two]
     assert await found(authority, name="le.com") == []
     assert (await found(authority))[:3] == [three, two, one], "in the order in which they end"
-    soon = shown_moment(int(authority.clock()) + int(2.5 * DAY))
+    soon = format_timestamp(int(authority.clock()) + int(2.5 * DAY))
     assert await found(authority, ends_before=soon) == [three, two]
     issuer = (await authority.body("read", "config/issuers"))["default"]
     assert set(await found(authority, issuer=issuer, name="org")) == {two, three}
@@ -66,7 +66,7 @@ async def test_pages(authority, issue):
 
 async def test_a_search_looks_at_all_however_many_names_certificates_have(authority, issue, monkeypatch):
     monkeypatch.setattr(search, "DETAILS_MAX", 4)
-    monkeypatch.setattr(search, "WALK_MAX", 3)
+    monkeypatch.setattr(search, "SCAN_KEYS_MAX", 3)
     for _ in range(3):
         await issue("a.example.com,b.example.com,c.example.com", 2)
     wanted, seen, after = {await issue("z.example.com", 2, "s")}, [], ""
@@ -135,14 +135,14 @@ async def test_tidy_removes_what_has_ended_and_nothing_else(authority, issue, mo
 
 
 async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch):
-    monkeypatch.setattr(tidy, "REQUEST_SECONDS", 0)
+    monkeypatch.setattr(tidy, "REQUEST_BUDGET_SECONDS", 0)
     await issue("a.example.com", 1)
     authority.clock.advance(9 * DAY)
     await authority.request("update", "tidy", {"tidy_cert_store": True})
     assert (await authority.body("read", "tidy-status"))["state"] == "Running"
     assert (await authority.body("update", "tidy-cancel"))["state"] == "Cancelled"
     await authority.request("update", "tidy", {"tidy_cert_store": True})
-    await tidy.tend(authority.engine)
+    await tidy.run_periodic_tidy(authority.engine)
     assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
 
 
@@ -150,9 +150,9 @@ async def test_tidy_goes_on_later_and_can_be_ended(authority, issue, monkeypatch
 async def test_tidy_by_itself(authority, issue):
     await issue("a.example.com", 1)
     await authority.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
-    await tidy.tend(authority.engine)
+    await tidy.run_periodic_tidy(authority.engine)
     authority.clock.advance(9 * DAY)
-    await tidy.tend(authority.engine)
+    await tidy.run_periodic_tidy(authority.engine)
     assert (await authority.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
     with pytest.raises(BadRequest, match="no tidy operations"):
         await authority.request("update", "config/auto-tidy", {"tidy_cert_store": False})

@@ -40,7 +40,7 @@ async def test_a_cluster_path_is_read_back_with_its_trailing_slash(pki):
     paths = {"path": "https://a.test/v1/pki/", "aia_path": "http://a.test/v1/pki"}
     assert await pki.body("update", "config/cluster", paths) == paths
     assert await pki.body("update", "config/cluster", {"aia_path": paths["aia_path"]}) == paths
-    assert pki.engine.cluster().path == "https://a.test/v1/pki"
+    assert pki.engine.get_cluster_config().path == "https://a.test/v1/pki"
     assert (await pki.body("update", "config/cluster", {"path": "https://b.test"}))["path"] == "https://b.test"
 
 

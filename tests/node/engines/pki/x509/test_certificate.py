@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 from support.csrs import load_issued
 from support.lax_der import CA_VARIANTS, CSR_VARIANTS, KEY, build_ca, build_lax_csr, sequence
 
-from strongroom_node.engines.pki.batch import alone
+from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.engines.pki.x509.certificate import Certificate, parse_certificate
-from strongroom_node.engines.pki.x509.csr import EXTENSION_REQUEST, read_csr
-from strongroom_node.engines.pki.x509.keypair import key_text, public_der
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
+from strongroom_node.engines.pki.x509.csr import EXTENSION_REQUEST, parse_csr
+from strongroom_node.engines.pki.x509.keypair import encode_key_pem, encode_public_der
 from strongroom_node.sdk.certificates import encode_der, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.encoding import decode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -57,13 +57,15 @@ async def test_a_csr_may_be_signed_with_sha1(authority, key, algorithm, argument
     assert load_issued(response).signature_hash_algorithm.name == "sha256"
     forged = parse_pem_blocks(text)[0].der.replace(b"a.example.com", b"b.example.com")
     with pytest.raises(BadRequest, match="request signature invalid"):
-        alone(read_csr(encode_pem("CERTIFICATE REQUEST", forged)))
+        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
 
 def test_a_csr_may_be_signed_with_pss():
     scheme = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.MAX_LENGTH)
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(RSA, hashes.SHA384(), rsa_padding=scheme)
-    assert alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(csr)))).key == public_der(RSA.public_key())
+    assert run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(csr)))).key == encode_public_der(
+        RSA.public_key()
+    )
 
 
 SAN = sequence(bytes.fromhex("0603551d11 0405 3003820161"))
@@ -87,14 +89,14 @@ SAN = sequence(bytes.fromhex("0603551d11 0405 3003820161"))
 )
 def test_a_rejected_csr_gets_a_readable_error(fields, message):
     with pytest.raises(BadRequest, match=message):
-        alone(read_csr(build_lax_csr(**fields)))
+        run_unbatched(parse_csr(build_lax_csr(**fields)))
 
 
 @pytest.mark.parametrize("variant", CA_VARIANTS)
 async def test_a_ca_that_go_accepts_can_be_imported_and_used(pki, variant, tmp_path):
     root = build_ca(**CA_VARIANTS[variant])
-    subject = Certificate(parse_pem_blocks(root)[0].der).subject.encoded
-    await pki.request("update", "config/ca", {"pem_bundle": f"{root}\n{key_text(KEY, '')}"})
+    subject = ParsedCertificate(parse_pem_blocks(root)[0].der).subject.encoded
+    await pki.request("update", "config/ca", {"pem_bundle": f"{root}\n{encode_key_pem(KEY, '')}"})
     assert (await pki.body("read", "cert/ca"))["certificate"].strip() == root
     await pki.request("update", "roles/r", {**ROLE, "key_type": "ec"})
     issued = await pki.body("update", "issue/r", {"common_name": "a.example.com"})
@@ -105,8 +107,8 @@ async def test_a_ca_that_go_accepts_can_be_imported_and_used(pki, variant, tmp_p
     crl = (await pki.request("read", "crl")).raw.body
     custom = await pki.body("update", "issuer/default/sign-revocation-list", {"crl_number": 9, "format": "der"})
     for signed in (crl, decode_base64(custom["crl"])):
-        assert der.part(der.part(signed, 0), 2) == subject
-        KEY.public_key().verify(der.part(signed, 2)[3:], der.part(signed, 0), ec.ECDSA(hashes.SHA256()))
+        assert der.get_member(der.get_member(signed, 0), 2) == subject
+        KEY.public_key().verify(der.get_member(signed, 2)[3:], der.get_member(signed, 0), ec.ECDSA(hashes.SHA256()))
     (tmp_path / "root.pem").write_text(root)
     command = ["openssl", "ocsp", "-issuer", "root.pem", "-serial", hex(leaf.serial_number), "-reqout", "-"]
     request = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True).stdout
@@ -137,13 +139,13 @@ def mutate(data, mutations):
 @settings(max_examples=300, deadline=None)
 @given(MUTATIONS)
 def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies(mutations):
-    original = Certificate(PLAIN_CA)
+    original = ParsedCertificate(PLAIN_CA)
     try:
         certificate = parse_certificate(mutate(PLAIN_CA, mutations))
         certificate.public_key()
     except der.DERInvalid:
         return
-    assert not certificate.is_signed_by(original) or der.part(certificate.der, 0) == der.part(PLAIN_CA, 0)
+    assert not certificate.is_signed_by(original) or der.get_member(certificate.der, 0) == der.get_member(PLAIN_CA, 0)
 
 
 @settings(max_examples=300, deadline=None)
@@ -151,25 +153,25 @@ def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies
 def test_a_corrupt_csr_is_a_bad_request(mutations):
     corrupt = mutate(PLAIN_CSR, mutations)
     try:
-        alone(read_csr(encode_pem("CERTIFICATE REQUEST", corrupt)))
+        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", corrupt)))
     except BadRequest:
         return
-    assert der.part(corrupt, 0) == der.part(PLAIN_CSR, 0)
+    assert der.get_member(corrupt, 0) == der.get_member(PLAIN_CSR, 0)
 
 
 def test_a_certificate_whose_unsigned_algorithm_was_changed_does_not_verify():
-    original = Certificate(PLAIN_CA)
-    padded = sequence(der.part(der.part(PLAIN_CA, 1), 0), der.element(der.OCTET_STRING, b"unsigned"))
+    original = ParsedCertificate(PLAIN_CA)
+    padded = sequence(der.get_member(der.get_member(PLAIN_CA, 1), 0), der.encode_element(der.OCTET_STRING, b"unsigned"))
     assert original.is_signed_by(original)
-    assert not Certificate(der.replace_part(PLAIN_CA, 1, padded)).is_signed_by(original)
+    assert not ParsedCertificate(der.replace_member(PLAIN_CA, 1, padded)).is_signed_by(original)
 
 
 async def test_a_stored_issuer_with_more_name_constraints_than_an_import_allows_still_issues(pki):
     domains = [x509.DNSName(f"d{number}.example.com") for number in range(der.ELEMENTS_MAX + 1)]
-    root = build_ca(extensions=der.extension(x509.NameConstraints(domains, None)))
+    root = build_ca(extensions=der.encode_extension(x509.NameConstraints(domains, None)))
     with pki.view.transaction() as tx:
         add_key(tx, KEY)
-        add_issuer(tx, Certificate(parse_pem_blocks(root)[0].der))
+        add_issuer(tx, ParsedCertificate(parse_pem_blocks(root)[0].der))
     await tx.commit()
     response = await pki.request("update", "sign-verbatim", {"csr": build_lax_csr(extensions=SAN), "ttl": "1h"})
     assert "clients will refuse a:" in " ".join(response.warnings)

@@ -9,31 +9,31 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.engines.pki.batch import alone
-from strongroom_node.engines.pki.x509.crl_builder import entry, make_frame, whole_list
-from strongroom_node.engines.pki.x509.der import extension
-from strongroom_node.engines.pki.x509.keypair import public_der
-from strongroom_node.engines.pki.x509.signer import Signer, SigningWay
-from strongroom_node.engines.pki.x509.template import Contents
+from strongroom_node.engines.pki.batch import run_unbatched
+from strongroom_node.engines.pki.x509.crl_builder import build_crl, build_frame, encode_entry
+from strongroom_node.engines.pki.x509.der import encode_extension
+from strongroom_node.engines.pki.x509.keypair import encode_public_der
+from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOptions
+from strongroom_node.engines.pki.x509.template import CertificateTemplate
 from strongroom_node.sdk.certificates import encode_pem
 
 NOW = 1_700_000_000
 RSA = rsa.generate_private_key(65537, 2048)
 KEYS = {
-    "p256": (ec.generate_private_key(ec.SECP256R1()), SigningWay()),
-    "p521": (ec.generate_private_key(ec.SECP521R1()), SigningWay()),
-    "ed25519": (ed25519.Ed25519PrivateKey.generate(), SigningWay()),
-    "rsa": (RSA, SigningWay(384)),
-    "pss": (RSA, SigningWay(256, use_pss=True)),
+    "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
+    "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),
+    "ed25519": (ed25519.Ed25519PrivateKey.generate(), RSASignatureOptions()),
+    "rsa": (RSA, RSASignatureOptions(384)),
+    "pss": (RSA, RSASignatureOptions(256, use_pss=True)),
 }
 NAME = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Lists")])
 
 
 def made(kind, entries, base=None):
     private, way = KEYS[kind]
-    signer = Signer(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    frame = make_frame(signer, way, 7, (NOW, NOW + 3600), base)
-    return whole_list(signer, way, frame, [entry(*each) for each in entries])
+    signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    frame = build_frame(signer, way, 7, (NOW, NOW + 3600), base)
+    return build_crl(signer, way, frame, [encode_entry(*each) for each in entries])
 
 
 REVOKED = st.tuples(st.integers(1, 2**159 - 1), st.integers(0, 2**32), st.sampled_from([0, 1, 3, 4, 5]))
@@ -63,17 +63,20 @@ def test_a_delta_names_its_base():
 @pytest.mark.parametrize("kind", ["p256", "pss"])
 def test_openssl_reads_it(tmp_path, kind):
     private, way = KEYS[kind]
-    signer = Signer(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
     authority = x509.BasicConstraints(True, None)
-    contents = Contents(
+    contents = CertificateTemplate(
         subject=NAME.public_bytes(),
         begins=NOW,
         ends=NOW + 10**9,
-        extensions={authority.oid: extension(authority, critical=True)},
+        extensions={authority.oid: encode_extension(authority, critical=True)},
     )
     root = tmp_path / "root.pem"
     root.write_text(
-        encode_pem("CERTIFICATE", alone(signer.certificate(contents, 1, public_der(private.public_key()), way)).der)
+        encode_pem(
+            "CERTIFICATE",
+            run_unbatched(signer.sign_certificate(contents, 1, encode_public_der(private.public_key()), way)).der,
+        )
     )
     (tmp_path / "list").write_bytes(made(kind, [(2**150 + number, NOW, number % 2) for number in range(300)]))
     shown = subprocess.run(

@@ -7,25 +7,38 @@ from cryptography.hazmat.primitives.hashes import SHA3_256, SHA256, SHA384, SHA5
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.engines.pki.batch import alone
-from strongroom_node.engines.pki.records import Addresses, Role
-from strongroom_node.engines.pki.role_policy import Allowed
-from strongroom_node.engines.pki.x509.certificate import Certificate
-from strongroom_node.engines.pki.x509.csr import read_csr
-from strongroom_node.engines.pki.x509.der import OCTET_STRING, SEQUENCE, element, extension, part
-from strongroom_node.engines.pki.x509.keypair import CURVES, KeyKind, key_block, make, public_beside, public_der
-from strongroom_node.engines.pki.x509.signer import Signer, SigningWay, issued, moment, signing_options
-from strongroom_node.engines.pki.x509.template import Contents, leaf_contents
+from strongroom_node.engines.pki.batch import run_unbatched
+from strongroom_node.engines.pki.records import CertificateURLs, Role
+from strongroom_node.engines.pki.role_policy import ApprovedRequest
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
+from strongroom_node.engines.pki.x509.csr import parse_csr
+from strongroom_node.engines.pki.x509.der import OCTET_STRING, SEQUENCE, encode_element, encode_extension, get_member
+from strongroom_node.engines.pki.x509.keypair import (
+    CURVES,
+    KeySpec,
+    derive_public_der,
+    encode_key_block,
+    encode_public_der,
+    generate_key,
+)
+from strongroom_node.engines.pki.x509.signer import (
+    CASigner,
+    RSASignatureOptions,
+    build_signing_options,
+    to_datetime,
+    to_issued_certificate,
+)
+from strongroom_node.engines.pki.x509.template import CertificateTemplate, build_leaf_template
 from strongroom_node.sdk.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 
 RSA = rsa.generate_private_key(65537, 2048)
 KEYS = {
-    "p256": (ec.generate_private_key(ec.SECP256R1()), SigningWay()),
-    "p521": (ec.generate_private_key(ec.SECP521R1()), SigningWay()),
-    "ed25519": (ed25519.Ed25519PrivateKey.generate(), SigningWay()),
-    "rsa": (RSA, SigningWay(384)),
-    "pss": (RSA, SigningWay(512, use_pss=True)),
+    "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
+    "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),
+    "ed25519": (ed25519.Ed25519PrivateKey.generate(), RSASignatureOptions()),
+    "rsa": (RSA, RSASignatureOptions(384)),
+    "pss": (RSA, RSASignatureOptions(512, use_pss=True)),
 }
 ISSUER = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Issuer")])
 TIMES = st.integers(-631_152_000, 253_402_300_799)
@@ -47,50 +60,50 @@ def test_it_is_what_the_library_makes(kind, of, serial, times, units, hosts):
     subject = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units])
     names = x509.SubjectAlternativeName([x509.DNSName(f"host-{number}.example.com") for number in range(hosts)])
     extensions = [(x509.BasicConstraints(ca=False, path_length=None), True), (names, False)]
-    signer = Signer(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    encoded = {each.oid: extension(each, critical=critical) for each, critical in extensions}
-    contents = Contents(subject=subject.public_bytes(), begins=times[0], ends=times[1], extensions=encoded)
-    made = alone(signer.certificate(contents, serial, public_der(public), way))
+    signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    encoded = {each.oid: encode_extension(each, critical=critical) for each, critical in extensions}
+    contents = CertificateTemplate(subject=subject.public_bytes(), begins=times[0], ends=times[1], extensions=encoded)
+    made = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(public), way))
 
-    begins, ends = (moment(seconds).replace(tzinfo=None) for seconds in times)
+    begins, ends = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateBuilder(ISSUER, subject, public, serial, begins, ends)
     own = x509.SubjectKeyIdentifier.from_public_key(public)
     for each, critical in (*extensions, (own, False), (signer.key_id, False)):
         builder = builder.add_extension(each, critical)
-    expected = builder.sign(private, **signing_options(private, way))
+    expected = builder.sign(private, **build_signing_options(private, way))
     found = x509.load_der_x509_certificate(made.der)
     assert found.tbs_certificate_bytes == expected.tbs_certificate_bytes
     assert found.signature_algorithm_parameters.__class__ is expected.signature_algorithm_parameters.__class__
-    assert issued(Certificate(made.der)) == made
+    assert to_issued_certificate(ParsedCertificate(made.der)) == made
 
 
 @pytest.mark.parametrize("kind", KEYS)
 def test_the_signature_is_right(kind):
     private, way = KEYS[kind]
-    signer = Signer(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    contents = Contents(subject=ISSUER.public_bytes(), begins=0, ends=1, extensions={})
+    signer = CASigner(ISSUER, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
+    contents = CertificateTemplate(subject=ISSUER.public_bytes(), begins=0, ends=1, extensions={})
     for serial in (1, 2):
-        made = alone(signer.certificate(contents, serial, public_der(private.public_key()), way))
+        made = run_unbatched(signer.sign_certificate(contents, serial, encode_public_der(private.public_key()), way))
         root = x509.load_der_x509_certificate(made.der)
         root.verify_directly_issued_by(root)
 
 
-@pytest.mark.parametrize("kind", [*(KeyKind("ec", bits) for bits in CURVES), KeyKind("ed25519", 0)])
+@pytest.mark.parametrize("kind", [*(KeySpec("ec", bits) for bits in CURVES), KeySpec("ed25519", 0)])
 @pytest.mark.parametrize("form", ["der", "pkcs8"])
 def test_the_public_half_of_a_written_key_is_the_librarys(kind, form):
-    private = make(kind)
-    assert public_beside(private, key_block(private, form)) == public_der(private.public_key())
+    private = generate_key(kind)
+    assert derive_public_der(private, encode_key_block(private, form)) == encode_public_der(private.public_key())
 
 
 @pytest.mark.parametrize(("bits", "digest"), [(256, SHA256()), (384, SHA384()), (256, SHA512()), (256, SHA3_256())])
 def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
-    made = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
-    found = alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
-    assert (found.subject.encoded, found.key) == (ISSUER.public_bytes(), public_der(made.public_key()))
-    other = x509.CertificateSigningRequestBuilder(ISSUER).sign(make(KeyKind("ec", bits)), digest)
-    forged = encode_der(made).replace(public_der(made.public_key()), public_der(other.public_key()))
+    made = x509.CertificateSigningRequestBuilder(ISSUER).sign(generate_key(KeySpec("ec", bits)), digest)
+    found = run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
+    assert (found.subject.encoded, found.key) == (ISSUER.public_bytes(), encode_public_der(made.public_key()))
+    other = x509.CertificateSigningRequestBuilder(ISSUER).sign(generate_key(KeySpec("ec", bits)), digest)
+    forged = encode_der(made).replace(encode_public_der(made.public_key()), encode_public_der(other.public_key()))
     with pytest.raises(BadRequest, match="request signature invalid"):
-        alone(read_csr(encode_pem("CERTIFICATE REQUEST", forged)))
+        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
 
 @given(
@@ -103,13 +116,13 @@ def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
 def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, emails, user_ids, has_units):
     role = Role(ou=("a", "é") if has_units else ())
     names = {"hosts": tuple(hosts), "emails": tuple(emails), "user_ids": tuple(user_ids)}
-    allowed = Allowed(common_name=common_name, serial_number="", addresses=(), uris=(), **names)
-    contents = leaf_contents(role, allowed, Addresses())
+    allowed = ApprovedRequest(common_name=common_name, serial_number="", addresses=(), uris=(), **names)
+    contents = build_leaf_template(role, allowed, CertificateURLs())
     rdns = [role.ou, [common_name] if common_name else [], *([user_id] for user_id in user_ids)]
     subject = x509.Name.from_bytes(contents.subject)
     assert [{each.value for each in rdn} for rdn in subject.rdns] == [set(rdn) for rdn in rdns if rdn]
     sans = [*map(x509.DNSName, sorted(hosts)), *map(x509.RFC822Name, emails)]
-    expected = extension(x509.SubjectAlternativeName(sans), critical=not subject.rdns) if sans else None
+    expected = encode_extension(x509.SubjectAlternativeName(sans), critical=not subject.rdns) if sans else None
     assert contents.extensions.get(x509.SubjectAlternativeName.oid) == expected
 
 
@@ -117,11 +130,11 @@ def test_the_library_reads_the_names_that_were_encoded(common_name, hosts, email
 def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
     made = x509.CertificateSigningRequestBuilder(ISSUER).sign(ec.generate_private_key(curve), SHA256())
     with pytest.raises(BadRequest, match="unknown key type"):
-        alone(read_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
+        run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
 
 
 @given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))
 def test_each_part_of_an_element_is_found(lengths):
-    parts = [element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
-    whole = element(SEQUENCE, b"".join(parts))
-    assert [part(whole, number) for number in range(len(parts))] == parts
+    parts = [encode_element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
+    whole = encode_element(SEQUENCE, b"".join(parts))
+    assert [get_member(whole, number) for number in range(len(parts))] == parts

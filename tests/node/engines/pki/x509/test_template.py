@@ -10,7 +10,7 @@ from support.csrs import build_csr, extension_of, load_issued
 from support.pki import HIERARCHIES
 
 from strongroom_node.engines.pki import issuance
-from strongroom_node.engines.pki.x509.certificate import Certificate
+from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.sdk import globs
 from strongroom_node.sdk.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
@@ -103,7 +103,10 @@ async def test_a_partial_wildcard_is_a_san(issue):
 @pytest.mark.parametrize("name", ["Иванов Иван Иванович отдел разработки ПО", "山 " * 32, "O\u2019Brien"])
 async def test_the_common_name_limit_counts_characters(authority, issue, name):
     response = await issue(FREE_TEXT, common_name=name)
-    assert Certificate(parse_pem_blocks(response.data["certificate"])[0].der).subject.get(NameOID.COMMON_NAME) == name
+    assert (
+        ParsedCertificate(parse_pem_blocks(response.data["certificate"])[0].der).subject.get(NameOID.COMMON_NAME)
+        == name
+    )
     listed = await authority.body("list", "certs/detailed")
     assert listed["key_info"][response.data["serial_number"]]["common_name"] == name
 

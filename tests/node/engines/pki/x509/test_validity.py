@@ -4,14 +4,20 @@ import pytest
 from msgspec.structs import replace
 
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.x509.validity import Limits, Refused, Wish, lifetime, shown_moment
+from strongroom_node.engines.pki.x509.validity import (
+    IssuanceRejected,
+    ValidityLimits,
+    ValidityRequest,
+    compute_validity,
+    format_timestamp,
+)
 
 NOW = 1_700_000_000
-LIMITS = Limits(ttl_default=3600, ttl_max=7200)
+LIMITS = ValidityLimits(ttl_default=3600, ttl_max=7200)
 
 
 def at(seconds):
-    return shown_moment(NOW + seconds)
+    return format_timestamp(NOW + seconds)
 
 
 @pytest.mark.parametrize(
@@ -35,7 +41,7 @@ def at(seconds):
     ],
 )
 def test_what_decides(role, wish, limits, begins, ends):
-    found = lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
+    found = compute_validity(Role(**role), ValidityRequest(**wish), replace(LIMITS, **limits), NOW)
     assert (found.begins - NOW, found.ends - NOW) == (begins, ends)
 
 
@@ -58,11 +64,11 @@ def test_what_decides(role, wish, limits, begins, ends):
     ],
 )
 def test_what_is_refused(role, wish, limits, rule):
-    with pytest.raises(Refused) as refused:
-        lifetime(Role(**role), Wish(**wish), replace(LIMITS, **limits), NOW)
+    with pytest.raises(IssuanceRejected) as refused:
+        compute_validity(Role(**role), ValidityRequest(**wish), replace(LIMITS, **limits), NOW)
     assert refused.value.refusal.rule.partition(":")[0] == rule
 
 
 def test_a_capped_time_is_said():
-    found = lifetime(Role(max_ttl=86400), Wish(ttl=172800), LIMITS, NOW)
+    found = compute_validity(Role(max_ttl=86400), ValidityRequest(ttl=172800), LIMITS, NOW)
     assert found.warnings == ('TTL "48h0m0s" is longer than permitted maxTTL "24h0m0s", so maxTTL is being used',)
