@@ -229,7 +229,7 @@ def test_a_snapshot_of_another_seal_is_refused_even_with_force(trio: KVCluster, 
         with running_kv_cluster(tmp_path / "d" / "n", 1, static_seal(tmp_path / "d")) as stranger:
             answer = stranger.leader().ask("PUT", f"{SNAPSHOT}-force", archive)
             assert answer.status == 400
-            assert "does not open" in answer.errors
+            assert "cannot unwrap" in answer.errors
         assert not trio.leader().is_sealed
 
 

@@ -69,7 +69,7 @@ class AnchorStore:
         try:
             told = msgspec.msgpack.decode(payload, type=list[ReportedLink])
         except msgspec.DecodeError as error:
-            raise BadRequest("links of audit chains cannot be read") from error
+            raise BadRequest("malformed audit chain links") from error
         await self.store_links(node, told)
 
     async def store_links(self, node: str, told: Sequence[ReportedLink]) -> None:

@@ -26,9 +26,9 @@ from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
-REQUEST_NOT_AUDITED: Final = "the audit record of this request could not be kept; nothing was done"
+REQUEST_NOT_AUDITED: Final = "failed to store the audit record of this request; the request was not executed"
 RESPONSE_WITHHELD: Final = (
-    "the audit record of the answer could not be kept, so it is withheld; what was asked may have been done"
+    "failed to store the audit record of the response, so the response is withheld; the request may have been executed"
 )
 
 _DEVICES: Final = "sys/audit"
@@ -217,7 +217,7 @@ async def _wait_until_durable(trace: _Trace, ticket: WriteFuture) -> None:
         await trace.ticket
     await ticket
     if trace.is_lost:
-        raise RecordLost("an entry could not be made")
+        raise RecordLost("failed to build the audit entry")
 
 
 def _is_exempt_from_audit(error: BaseException) -> bool:

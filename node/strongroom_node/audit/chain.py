@@ -129,11 +129,15 @@ def verify_lines(
     for chain, run in runs.items():
         newest = max(known[chain], default=0)
         if not newest:
-            faults.append(ChainFault(0, f"the cluster knows no chain {chain}, unless it began within the last seconds"))
+            faults.append(
+                ChainFault(
+                    0, f"the cluster has no anchor for chain {chain}, unless the chain started in the last few seconds"
+                )
+            )
         elif run.last.number < newest and not is_archive:
             missing = _describe_gap(run.last.number + 1, newest, f" of chain {chain}")
-            faults.append(ChainFault(0, f"{missing} at the end: cut off, or the device lags"))
-    return VerificationReport(count, runs, faults if count else [*faults, ChainFault(0, "there is no record")])
+            faults.append(ChainFault(0, f"{missing} at the end: the log is truncated, or the device is lagging"))
+    return VerificationReport(count, runs, faults if count else [*faults, ChainFault(0, "the log contains no records")])
 
 
 def _find_faults(line: bytes, record: ChainedRecord, run: ChainRange | None, word: str | None) -> Iterator[str]:

@@ -64,7 +64,7 @@ def require_free_path(path: str, devices: Mapping[str, AuditDevice]) -> None:
     if any(taken.startswith(path) or path.startswith(taken) for taken in devices):
         raise BadRequest("path already in use")
     if len(devices) >= DEVICES_MAX:
-        raise BadRequest(f"there are {DEVICES_MAX} audit devices already")
+        raise BadRequest(f"the limit of {DEVICES_MAX} audit devices has been reached")
 
 
 _NONE: Final[Mapping[str, AuditDevice]] = {}

@@ -58,7 +58,7 @@ class SpoolWriter:
         """See RecordWriter."""
         if self._spool.is_full and not is_urgent:
             refused = WriteFuture()
-            refused.fail(self._report_failure("the spool is full: a device takes nothing"))
+            refused.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
             return refused
         self._waiting.extend(records)
         ticket = self._ticket = self._ticket or WriteFuture()

@@ -52,7 +52,7 @@ def read_archive(
             while (header := _read_header(plain)) is not None:
                 name, size = header
                 if name in digests or name not in FILES or (name != _STATE and size > SMALL_BYTES_MAX):
-                    raise CorruptArchive(f"it holds a file that does not belong there: {name[:64]!r}")
+                    raise CorruptArchive(f"it contains an unexpected file: {name[:64]!r}")
                 digest, content = hashlib.sha256(), bytearray()
                 for chunk in _read_content(plain, size):
                     digest.update(chunk)
@@ -69,7 +69,7 @@ def read_archive(
             while plain.read(CHUNK_BYTES):  # read to the end, so that gzip verifies its own checksum
                 pass
     except (EOFError, OSError, zlib.error) as error:
-        raise CorruptArchive(f"it is cut short or damaged: {error}") from error
+        raise CorruptArchive(f"it is truncated or corrupt: {error}") from error
     return _verify_archive(small, digests, state_bytes)
 
 
@@ -120,7 +120,7 @@ def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
         elif kind in {b"0", b"\x00"}:
             return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if stated is None else stated
         else:
-            raise CorruptArchive("it holds something else than files")
+            raise CorruptArchive("it contains an entry that is not a regular file")
 
 
 def _read_content(plain: gzip.GzipFile, size: int) -> Any:

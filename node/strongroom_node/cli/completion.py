@@ -126,7 +126,9 @@ def install_hooks(is_removal: bool, program: str, environment: Mapping[str, str]
     if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
         streams.print_stderr("Nothing was changed: the shells' start files are as they should be.")
         return OK
-    streams.print_stderr(f"Error: {home} has no .bashrc, .zshrc or .config/fish to put completion into; make one first")
+    streams.print_stderr(
+        f"Error: {home} has no .bashrc, .zshrc or .config/fish to install completion in; create one first"
+    )
     return USAGE_ERROR
 
 

@@ -35,12 +35,12 @@ _OUTPUT_OPTIONS = "Output Options"
 FORMATS: Final = ("table", "json", "yaml", "pretty", "raw")
 FIELD: Final = Flag(
     "field",
-    "Print this field's value and nothing else, without a newline at the end. Wins over -format.",
+    "Print only this field's value, without a trailing newline. Takes precedence over -format.",
     section=_OUTPUT_OPTIONS,
 )
 FORMAT: Final = Flag(
     "format",
-    'How to print: "table", "json", "yaml" or "pretty"; "raw" for reading only.',
+    'Output format: "table", "json", "yaml" or "pretty"; "raw" is for reads only.',
     default="table",
     variable="FORMAT",
     choices=FORMATS,

@@ -31,7 +31,7 @@ def format_hcl(source: str) -> str:
     except HCLError as error:
         raise FormatFailed(str(error)) from error
     if not is_same:
-        raise FormatFailed("it cannot be laid out without a change of its meaning")
+        raise FormatFailed("formatting would change its meaning")
     return made
 
 

@@ -69,5 +69,5 @@ def _format_flag_help(flag: Flag) -> str:
     if flag.default:
         text += f" The default is {flag.default}."
     if flag.variable and f"VAULT_{flag.variable}" not in text:
-        text += f" The VAULT_{flag.variable} environment variable gives a default."
+        text += f" The VAULT_{flag.variable} environment variable sets the default."
     return text

@@ -182,17 +182,17 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         from strongroom_node.cli.explain_hint import format_explain_hint
 
         note(format_explain_hint(program, error.__cause__))
-        note(f'What a policy has to allow: "{program} {name} -output-policy{path} ..."')
-        note(f'If the token has ended, this fails, too: "{program} token lookup"')
+        note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
+        note(f'To check whether the token has expired: "{program} token lookup"')
 
 
 def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
     """Suggest the next step for a recognized error message, or return an empty string."""
     if "Vault is sealed" in reason:
-        return f'\nTo open it: "{program} operator unseal". Why it does not open by itself: "{program} status"'
+        return f'\nTo unseal it: "{program} operator unseal". To see why auto-unseal failed: "{program} status"'
     if any(told in reason for told in NO_ACTIVE_NODE):
         return (
-            "\nMore than half of the voting nodes have to run, be unsealed and reach each other. Ask each of them:"
+            "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
         )
     if "unsupported path" in reason and not all(_is_plain(word) for word in words):
@@ -208,7 +208,7 @@ def _check_usage(command: Command, context: Context) -> None:
     flag = next((flag for flag in command.flags if flag.name == "format"), None)
     if flag is not None and context.format not in flag.choices:
         given = context.flags.get_string("format")
-        raise UsageFailed(f"Invalid output format: {given} (there are {', '.join(flag.choices)})")
+        raise UsageFailed(f"Invalid output format: {given} (valid formats: {', '.join(flag.choices)})")
     for flag in command.flags:
         if flag.placeholder == "unsupported" and context.flags.is_set(flag.name):
             raise UsageFailed(f"-{flag.name} is not supported. {flag.help}")

@@ -49,7 +49,9 @@ class FileTokenHelper:
         except ValueError as error:
             raise TokenHelperFailed(f"{error}. Remove the file and log in again") from error
         if not token.isprintable():
-            raise TokenHelperFailed(f"{self.path} holds no token but several lines. Remove the file and log in again")
+            raise TokenHelperFailed(
+                f"{self.path} contains several lines instead of a token. Remove the file and log in again"
+            )
         return token
 
     def store(self, token: str) -> None:

@@ -17,13 +17,13 @@ _AGENT = _make_leaf("agent:AGENT", "Start an agent", is_common=True)._replace(
 )
 _AUDIT = CommandGroup(
     "Interact with audit devices",
-    "Enables, disables and lists the devices that keep a record of every request.",
+    "Enables, disables and lists audit devices, which record every request.",
     {
         "disable": _make_leaf("audit:DISABLE", "Disables an audit device"),
         "enable": _make_leaf("audit:ENABLE", "Enables an audit device"),
         "find": _make_leaf("audit_find:FIND", "Shows who accessed a path"),
         "list": _make_leaf("audit:LIST", "Lists enabled audit devices"),
-        "verify": _make_leaf("audit_verify:VERIFY", "Shows what was changed in an audit log"),
+        "verify": _make_leaf("audit_verify:VERIFY", "Verifies the integrity of an audit log"),
     },
 )
 _AUTH = CommandGroup(
@@ -40,7 +40,7 @@ _AUTH = CommandGroup(
 )
 _KV_METADATA = CommandGroup(
     "Interact with the metadata of a versioned key",
-    "Reads, writes and deletes what is known about a key: its versions, its limits, its custom metadata.",
+    "Reads, writes and deletes a key's metadata: its versions, limits and custom metadata.",
     {
         "delete": _make_leaf("kv_metadata:DELETE", "Deletes all versions and metadata for a key"),
         "get": _make_leaf("kv_metadata:GET", "Retrieves key metadata"),
@@ -50,7 +50,7 @@ _KV_METADATA = CommandGroup(
 )
 _KV = CommandGroup(
     "Interact with key-value storage",
-    "Works with keys and values of both versions of the engine, and finds out by itself which one a path has.",
+    "Works with keys and values in both versions of the KV engine, and detects the version of each path.",
     {
         "delete": _make_leaf("kv_versions:DELETE", "Deletes versions of a key"),
         "destroy": _make_leaf("kv_versions:DESTROY", "Removes versions of a key for good"),
@@ -59,7 +59,7 @@ _KV = CommandGroup(
         "get": _make_leaf("kv:GET", "Retrieves data"),
         "list": _make_leaf("kv:LIST", "Lists keys"),
         "metadata": _KV_METADATA,
-        "patch": _make_leaf("kv:PATCH", "Updates data without overwriting what is not named"),
+        "patch": _make_leaf("kv:PATCH", "Updates fields without overwriting the others"),
         "put": _make_leaf("kv:PUT", "Sets or updates data"),
         "rollback": _make_leaf("kv_versions:ROLLBACK", "Goes back to an earlier version of data"),
         "undelete": _make_leaf("kv_versions:UNDELETE", "Restores deleted versions"),
@@ -91,7 +91,7 @@ _NAMESPACE = CommandGroup(
 )
 _AUTOPILOT = CommandGroup(
     "Interact with autopilot",
-    "Shows and changes how integrated storage looks after its own servers.",
+    "Shows and configures autopilot, which manages the servers of integrated storage.",
     {
         "get-config": _make_leaf("autopilot:GET_CONFIG", "Shows the configuration of autopilot"),
         "set-config": _make_leaf("autopilot:SET_CONFIG", "Changes the configuration of autopilot"),
@@ -99,10 +99,10 @@ _AUTOPILOT = CommandGroup(
     },
 )
 _SNAPSHOT = CommandGroup(
-    "Save and restore the whole storage",
+    "Save and restore snapshots of the storage",
     "Saves a snapshot of the cluster's storage to a file, and puts one back.",
     {
-        "inspect": _make_leaf("snapshot:INSPECT", "Shows what a snapshot's file holds"),
+        "inspect": _make_leaf("snapshot:INSPECT", "Summarizes a snapshot file"),
         "restore": _make_leaf("snapshot:RESTORE", "Installs a snapshot"),
         "save": _make_leaf("snapshot:SAVE", "Saves a snapshot to a file"),
     },
@@ -122,10 +122,10 @@ _RAFT = CommandGroup(
 )
 _OPERATOR = CommandGroup(
     "Perform operator-specific tasks",
-    "The work of those who run a cluster: keys, seals, leadership, storage.",
+    "Operates a cluster: keys, seals, leadership and storage.",
     {
         "change-seal": _make_leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
-        "diagnose": _make_leaf("diagnose:DIAGNOSE", "Looks for what keeps a server from starting"),
+        "diagnose": _make_leaf("diagnose:DIAGNOSE", "Checks for problems that prevent a server from starting"),
         "drill": _make_leaf("drill:DRILL", "Rehearses a failover and measures what clients notice"),
         "generate-root": _make_leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "init": _make_leaf("init:INIT", "Initializes a server"),
@@ -142,30 +142,30 @@ _OPERATOR = CommandGroup(
 )
 _PKI = CommandGroup(
     "Interact with certificate authorities",
-    "Makes and compares the issuers of PKI mounts.",
+    "Creates and compares the issuers of PKI mounts.",
     {
-        "health-check": _make_leaf("pki_health:HEALTH_CHECK", "Shows what of a mount needs care"),
-        "issue": _make_leaf("pki:ISSUE", "Makes an intermediate in a mount, signed by an issuer of another"),
+        "health-check": _make_leaf("pki_health:HEALTH_CHECK", "Checks a PKI mount for problems"),
+        "issue": _make_leaf("pki:ISSUE", "Creates an intermediate CA, signed by an issuer of another mount"),
         "list-intermediates": _make_leaf("pki:LIST_INTERMEDIATES", "Shows which issuers an issuer has signed"),
-        "reissue": _make_leaf("pki:REISSUE", "Makes an intermediate like another issuer"),
+        "reissue": _make_leaf("pki:REISSUE", "Creates an intermediate CA from an existing issuer as a template"),
         "verify-sign": _make_leaf("pki:VERIFY_SIGN", "Shows whether one issuer has signed another"),
     },
 )
 _PLUGIN = CommandGroup(
     "Interact with plugins and the plugin catalog",
-    "Lists, registers and reloads the plugins that make engines and auth methods.",
+    "Lists, registers and reloads the plugins that provide engines and auth methods.",
     {
         "deregister": _make_leaf("plugin:DEREGISTER", "Removes a plugin from the catalog"),
         "info": _make_leaf("plugin:INFO", "Describes a plugin"),
         "list": _make_leaf("plugin:LIST", "Lists the plugins of the catalog"),
         "register": _make_leaf("plugin:REGISTER", "Adds a plugin to the catalog"),
         "reload": _make_leaf("plugin:RELOAD", "Reloads mounted plugins"),
-        "reload-status": _make_leaf("plugin:RELOAD_STATUS", "Shows how a reload went"),
+        "reload-status": _make_leaf("plugin:RELOAD_STATUS", "Shows the status of a reload"),
     },
 )
 _POLICY = CommandGroup(
     "Interact with policies",
-    "Reads, writes, lists and formats the policies that say who may do what.",
+    "Reads, writes, lists and formats ACL policies.",
     {
         "delete": _make_leaf("policy:DELETE", "Deletes a policy by name"),
         "explain": _make_leaf("policy_explain:EXPLAIN", "Explains why a request is allowed or denied"),
@@ -177,7 +177,7 @@ _POLICY = CommandGroup(
 )
 _PRINT = CommandGroup(
     "Print values the command line works with",
-    "Prints what commands would use after looking at the environment and the token helper.",
+    "Prints the values that commands would use, from the environment and the token helper.",
     {"token": _make_leaf("print_token:TOKEN", "Prints the token in use")},
 )
 _SECRETS = CommandGroup(
@@ -195,7 +195,7 @@ _TOKEN = CommandGroup(
     "Interact with tokens",
     "Creates, looks up, renews and revokes tokens.",
     {
-        "capabilities": _make_leaf("token:CAPABILITIES", "Prints what a token may do on a path"),
+        "capabilities": _make_leaf("token:CAPABILITIES", "Prints a token's capabilities on a path"),
         "create": _make_leaf("token_create:CREATE", "Creates a new token"),
         "lookup": _make_leaf("token:LOOKUP", "Displays information about a token"),
         "renew": _make_leaf("token:RENEW", "Renews a token lease"),
@@ -206,7 +206,7 @@ _TRANSIT = CommandGroup(
     "Interact with transit engines",
     "Brings keys that you have into the transit engine.",
     {
-        "import": _make_leaf("transit:IMPORT", "Makes a key of key material that you have"),
+        "import": _make_leaf("transit:IMPORT", "Imports your own key material as a key"),
         "import-version": _make_leaf("transit:IMPORT_VERSION", "Adds such material to an imported key"),
     },
 )

@@ -58,7 +58,7 @@ class ExternalSystem:
         seconds = self._reach.probe_at - now
         if seconds > 0:
             self._count_rejection()
-            raise SystemUnreachable(f"{self._shown} cannot be reached ({self.error}), next try in {seconds:.0f} s")
+            raise SystemUnreachable(f"{self._shown} is unreachable ({self.error}), next retry in {seconds:.0f} s")
         self._reach.probe_at = now + PROBE_TIMEOUT_SECONDS
 
     def retry(self) -> None:
@@ -70,7 +70,7 @@ class ExternalSystem:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
         if self.requests_waiting >= QUEUED_MAX:
             self._count_rejection()
-            raise Unavailable(f"{self._shown} has too much to do: {QUEUED_MAX} requests wait for it")
+            raise Unavailable(f"{self._shown} is overloaded: {QUEUED_MAX} requests are queued")
         began = time.perf_counter()
         self.requests_waiting += 1
         try:
@@ -89,7 +89,7 @@ class ExternalSystem:
             reason = _describe_error(error)
             self._reach.record_unreachable(self._now())
             self._set_state("away", reason)
-            raise SystemUnreachable(f"{self._shown} cannot be reached ({reason})") from None
+            raise SystemUnreachable(f"{self._shown} is unreachable ({reason})") from None
         except SystemRejected as error:
             self._record_response("refused", _describe_error(error))
             raise
@@ -167,7 +167,7 @@ def _list_system_names(route: Route) -> tuple[str, ...]:
 def _describe_error(error: Exception) -> str:
     """Describe why a call failed or was rejected."""
     if isinstance(error, TimeoutError) and not error.errno:
-        return "no answer in time"
+        return "timed out"
     if isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and (error.errno or 0) > 0:
         return os.strerror(error.errno or 0).lower()
     return (getattr(error, "strerror", None) or str(error) or type(error).__name__)[:ERROR_CHARACTERS_MAX]

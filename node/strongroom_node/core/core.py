@@ -260,7 +260,7 @@ class Core:
         if self.is_active and self.cluster.gateway is not None:
             await self.cluster.gateway.fresh()
         if not self.is_active:
-            raise NotActive("the active node answers this path")
+            raise NotActive("the active node handles this path")
 
     def health(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""

@@ -113,7 +113,7 @@ class MountTable:
         """
         with self._view.transaction() as tx:
             if tx.get_checked(_build_storage_key(before), _decode_mount) != before:
-                raise BadRequest(f'the mount "{before.path}" was changed meanwhile; look at it and try again')
+                raise BadRequest(f'the mount "{before.path}" was modified concurrently; check it and retry')
             self._put(tx, after)
         await tx.commit()
 
@@ -165,7 +165,7 @@ def normalize_mount_path(path: str, *, is_auth: bool = False) -> str:
     if not cleaned or any(part in {".", ".."} or part != part.strip() for part in cleaned.split("/")):
         raise BadRequest(f'invalid mount path "{path[:200]}"')
     if len(cleaned) > 200 or not cleaned.isprintable() or "+" in cleaned.split("/") or "*" in cleaned:
-        raise BadRequest("mount path is too long or has characters that a mount path cannot have")
+        raise BadRequest("mount path is too long or contains invalid characters")
     return f"auth/{cleaned}/" if is_auth else f"{cleaned}/"
 
 

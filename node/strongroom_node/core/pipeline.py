@@ -243,7 +243,7 @@ class Pipeline:
         if now is None or now.mount.tainted or now.mount.accessor != route.mount.accessor:
             raise build_no_route_error(request.path)
         if now.table is not route.table:
-            raise BadRequest(f"the mount {now.mount.path} was changed meanwhile; look at it and try again")
+            raise BadRequest(f"the mount {now.mount.path} was modified concurrently; check it and retry")
         return now
 
     async def _run_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
@@ -274,7 +274,7 @@ class Pipeline:
         if response.login is not None:
             await self._logins.complete_login(request, route, response)
         if response.secret is not None and not response.secret.lease_id:
-            raise Internal("an engine made a secret without a lease")
+            raise Internal("an engine returned a secret without a lease")
         is_bare = response.raw is not None or response.stream is not None
         if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not is_bare:
             if request.auth is None and response.auth is None:

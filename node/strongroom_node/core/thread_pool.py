@@ -51,7 +51,7 @@ class ThreadPool:
     async def run(self, work: Callable[..., T], *args: Any) -> T:
         """Run blocking work in a thread. Raises Unavailable if the queue is full, or after `drop_queued_work`."""
         if self._waiting >= QUEUED_MAX:
-            raise Unavailable("too many password checks and key generations are waiting; try again later")
+            raise Unavailable("too many password checks and key generations are queued; try again later")
         task = asyncio.current_task()
         job = self._jobs[task] = self._pool.submit(self._run_in_slot, work, *args)
         self._waiting += 1
@@ -60,7 +60,7 @@ class ThreadPool:
         except asyncio.CancelledError:
             if task is None or task.cancelling():
                 raise
-            raise Unavailable("whoever asked has gone") from None
+            raise Unavailable("the client disconnected") from None
         finally:
             del self._jobs[task]
             self._waiting -= 1

@@ -30,7 +30,7 @@ INTENT_TTL_SECONDS: Final = 60.0
 IN_STORE: Final = PendingCreation()
 """The creation parameters of a secret that lives in the store and is written together with its lease."""
 
-INTENT_LOST: Final = "the credentials were not made in time, or were revoked meanwhile; ask again"
+INTENT_LOST: Final = "creating the credentials timed out, or they were revoked concurrently; retry the request"
 
 
 def require_owner(request: Request) -> TokenEntry:
@@ -166,7 +166,7 @@ class LeaseIntent:
     async def begin(self, write: Write | None = None) -> None:
         """Store the intent before the secret is created."""
         if self._begun is not None:
-            raise Internal("an intent begins once")
+            raise Internal("the intent has already been started")
         begun = replace(
             self._lease,
             making=self._making,

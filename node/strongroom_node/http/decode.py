@@ -66,7 +66,7 @@ def split_target(target: str) -> tuple[str, str]:
     if len(path.encode(errors="surrogatepass")) > PATH_BYTES_MAX or path.count("/") > SEGMENTS_MAX:
         raise WireError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
     if _UNPRINTABLE.search(path) is not None:
-        raise WireError(400, "path has characters that cannot be printed")
+        raise WireError(400, "path contains non-printable characters")
     if "/." in path and any(part in {".", ".."} for part in path.split("/")):
         raise WireError(400, "path may not have . or .. as a segment")
     return path, query

@@ -95,7 +95,7 @@ def require_local_client(core: "Core", *, is_here: bool) -> None:
     use the responses to probe its network (SSRF).
     """
     if not is_here and not core.keeper.is_initialized:
-        raise WireError(403, "a node joins when told so on its own machine, or by retry_join in its configuration")
+        raise WireError(403, "a join request must come from the node's own machine; otherwise configure retry_join")
 
 
 async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
@@ -159,8 +159,8 @@ STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {"sys/health": handle_health, 
 
 JOIN_PATH: Final = "sys/storage/raft/join"
 REMOTE_JOIN_DENIED: Final = (
-    "this node belonged to a cluster already and stays in it, nothing was changed; to join another one it needs an"
-    " empty storage folder"
+    "this node is already a member of a cluster, and nothing was changed; to join another cluster, start "
+    "it with an empty storage directory"
 )
 CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH}
 REKEY_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))

@@ -123,5 +123,5 @@ class PeerRequests:
 def _parse_term(told: str, request_id: str) -> int:
     """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
     if not (told.isascii() and told.isdigit() and len(told) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
-        raise WireInvalid("a forwarded request has a wrong lead or id")
+        raise WireInvalid("a forwarded request has an invalid term or ID")
     return int(told)

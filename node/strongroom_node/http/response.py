@@ -23,7 +23,7 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
     if response is None:
         return EncodedResponse(204)
     if response.stream is not None:
-        raise Internal("an answer of this size is only given by the node that was asked")
+        raise Internal("a streaming response cannot be forwarded; only the node that received the request can send it")
     headers = response.headers or None
     raw = response.raw
     if raw is not None:

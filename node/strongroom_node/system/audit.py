@@ -31,7 +31,7 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     """Enable an audit device, provided that this node can open it."""
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
-        raise BadRequest("too many options, or too long ones")
+        raise BadRequest("too many options, or an option is too long")
     device = create_device(
         _parse_device_path(request),
         request.get("type", ""),
@@ -106,9 +106,9 @@ PATHS = (
         fields={
             **_PATH,
             "type": Text("Kind of device: file, http, socket, syslog."),
-            "description": Text("What the device is for."),
+            "description": Text("Description of the device."),
             "options": KeyValue("Options of the device."),
-            "local": Bool("Keep the device out of replication."),
+            "local": Bool("Exclude the device from replication."),
         },
         update=enable_device,
         delete=disable_device,

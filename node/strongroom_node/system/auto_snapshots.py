@@ -40,7 +40,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     if request.has("interval"):
         changes["interval"] = int(request.get("interval"))
     if not changes:
-        raise BadRequest("nothing to configure was given")
+        raise BadRequest("no configuration fields were provided")
     await _get_schedules(engine).configure(str(request.get("name")), changes)
 
 
@@ -88,9 +88,11 @@ PATHS = (
         fields={
             **_NAME,
             "interval": Duration("Time between two snapshots."),
-            "retain": Int("How many snapshots are kept; older ones are deleted."),
-            "path_prefix": Text("Folder for the files: below snapshots/ in the storage folder, or an allowed one."),
-            "file_prefix": Text("What the names of the files begin with."),
+            "retain": Int("Number of snapshots to retain; older ones are deleted."),
+            "path_prefix": Text(
+                "Directory for the files: below snapshots/ in the storage directory, or an allowed directory."
+            ),
+            "file_prefix": Text("Prefix of the file names."),
             "storage_type": Text("Where snapshots go: local."),
             "local_max_space": ByteSize("Total size of the schedule's snapshots: bytes, or a size such as 10GB."),
         },
@@ -106,6 +108,6 @@ PATHS = (
         read=read_status,
         sudo=True,
         where=Where.ACTIVE,
-        help="How automatic snapshots go.",
+        help="Status of automatic snapshots.",
     ),
 )

@@ -55,7 +55,7 @@ def _parse_paths(request: Request) -> list[str]:
     if not paths:
         raise BadRequest("paths must be supplied")
     if len(paths) > PATHS_MAX:
-        raise BadRequest(f"at most {PATHS_MAX} paths may be asked at once")
+        raise BadRequest(f"at most {PATHS_MAX} paths are allowed per request")
     return paths
 
 
@@ -80,24 +80,24 @@ def _look_up_capabilities(parts: Components, acl: ACL, path: str) -> list[str]:
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes
 _PATHS_FIELDS = {
-    "paths": StringList("Paths whose capabilities are wanted.", max_length=_PATHS_LENGTH_MAX),
+    "paths": StringList("Paths to check.", max_length=_PATHS_LENGTH_MAX),
     "path": StringList("The same; the older name.", deprecated=True, max_length=_PATHS_LENGTH_MAX),
 }
 
 PATHS = (
     Path(
         "capabilities",
-        fields={**_PATHS_FIELDS, "token": Text("The token asked about.", secret=True)},
+        fields={**_PATHS_FIELDS, "token": Text("Token to check.", secret=True)},
         update=read_token_capabilities,
         where=Where.ANY,
-        help="List what a token may do on the given paths.",
+        help="List a token's capabilities on the given paths.",
     ),
     Path(
         "capabilities-accessor",
-        fields={**_PATHS_FIELDS, "accessor": Text("Accessor of the token asked about.")},
+        fields={**_PATHS_FIELDS, "accessor": Text("Accessor of the token to check.")},
         update=read_accessor_capabilities,
         where=Where.ANY,
-        help="List what the token of an accessor may do on the given paths.",
+        help="List the capabilities of an accessor's token on the given paths.",
     ),
     Path(
         "capabilities-self",
@@ -108,6 +108,6 @@ PATHS = (
         },
         update=read_self_capabilities,
         where=Where.ANY,
-        help="List what the asking token may do on the given paths.",
+        help="List the calling token's capabilities on the given paths.",
     ),
 )

@@ -22,11 +22,11 @@ SECRET_FIELDS: Final = frozenset(
 """Fields that hold key shares or could reveal a root token. Audit records omit them, even as HMACs."""
 
 _REKEY: Final[dict[str, Field]] = {
-    "secret_shares": Int("Into how many shares the new key is split.", required=True),
-    "secret_threshold": Int("How many of them make the key.", required=True),
+    "secret_shares": Int("Number of shares to split the new key into.", required=True),
+    "secret_threshold": Int("Number of shares required to reconstruct the key.", required=True),
     "pgp_keys": StringList("PGP public keys in base64, one for each share, to encrypt them with."),
-    "backup": Bool("Keep the encrypted shares in the store."),
-    "require_verification": Bool("Use the new key only when its shares have been given back."),
+    "backup": Bool("Store a backup of the PGP-encrypted shares."),
+    "require_verification": Bool("Activate the new key only after a threshold of its shares has been submitted."),
 }
 _ROOT: Final[dict[str, Field]] = {
     "otp": Text("One-time password that masks the token.", secret=True),
@@ -92,7 +92,7 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool)
 
 
 def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
-    what = "making a root token" if "root" in endpoint else "replacing the key shares"
+    what = "root token generation" if "root" in endpoint else "replacing the key shares"
     return (
         _declare_path(endpoint, endpoint.removeprefix("sys/"), f"A step of {what}.", is_open=True),
         _declare_path(endpoint, _WITH_TOKEN[endpoint], f"A step of {what}, for holders of a token.", is_open=False),

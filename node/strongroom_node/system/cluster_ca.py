@@ -38,6 +38,6 @@ PATHS = (
         update=rotate_cluster_ca,
         sudo=True,
         where=Where.ACTIVE,
-        help="The authority behind the cluster port's certificates. A write replaces it, as a rekey does.",
+        help="The CA that signs the cluster port's certificates. A write rotates it, as a rekey does.",
     ),
 )

@@ -132,7 +132,7 @@ PATHS = (
         "config/cors",
         fields={
             "enable": Bool("Switch CORS on."),
-            "allowed_origins": StringList("Origins that may ask, or `*`."),
+            "allowed_origins": StringList("Allowed origins, or `*`."),
             "allowed_headers": StringList("Further headers that may be sent."),
             "allow_credentials": Bool("Let browsers send credentials."),
         },
@@ -148,13 +148,13 @@ PATHS = (
         fields={
             **_HEADER,
             "values": StringList("Values of the header."),
-            "multivalue": Bool("Answer all values.", query=True),
+            "multivalue": Bool("Return all values.", query=True),
         },
         read=read_ui_header,
         update=write_ui_header,
         delete=delete_ui_header,
         sudo=True,
-        help="Custom headers of UI answers.",
+        help="Custom headers of UI responses.",
     ),
     Path(
         "config/auditing/request-headers",
@@ -179,7 +179,7 @@ PATHS = (
     ),
     Path(
         "config/reload/{subsystem}",
-        fields={"subsystem": Text("What to reload, such as license.")},
+        fields={"subsystem": Text("Subsystem to reload, such as license.")},
         update=reload_subsystem,
         sudo=True,
         where=Where.OWN,

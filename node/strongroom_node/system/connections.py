@@ -40,7 +40,7 @@ PATHS = (
         read=list_connections,
         where=Where.ACTIVE,
         answer={"connections": AnyValue("The systems, in the order of their mounts.")},
-        help="Show the systems outside that engines speak to.",
-        description="The state is unused, ok, slow (over a second), refused (not with these credentials) or away.",
+        help="Show the external systems that engines connect to.",
+        description="The state is unused, ok, slow (over a second), refused (bad credentials) or away (unreachable).",
     ),
 )

@@ -30,5 +30,5 @@ class SystemEngine(Engine):
     def core(self) -> "Core":
         """Return the node's core. Raises NotActive in a worker, so that the core process handles the request."""
         if self._core is None:
-            raise NotActive("the core process answers this path")
+            raise NotActive("the core process handles this path")
         return self._core

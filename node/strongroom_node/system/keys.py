@@ -97,7 +97,9 @@ _ROTATION = {
 }
 
 PATHS = (
-    Path("key-status", read=read_key_status, where=Where.ACTIVE, help="Tell about the barrier's encryption key."),
+    Path(
+        "key-status", read=read_key_status, where=Where.ACTIVE, help="Show the status of the barrier's encryption key."
+    ),
     Path("rotate", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
     Path(
         "rotate/config",
@@ -112,7 +114,7 @@ PATHS = (
         "rotate/keyring/config", fields=_ROTATION, read=read_rotation, update=write_rotation, help="Automatic rotation."
     ),
     *(
-        Path(pattern, read=read_backup, delete=delete_backup, help="The kept unseal keys of the last rekey.")
+        Path(pattern, read=read_backup, delete=delete_backup, help="Backup of the unseal keys from the last rekey.")
         for pattern in ("rekey/backup", "rotate/root/backup")
     ),
     *(
@@ -120,14 +122,14 @@ PATHS = (
             pattern,
             read=read_recovery_backup,
             delete=delete_recovery_backup,
-            help="The kept recovery keys.",
+            help="Backup of the recovery keys from the last rekey.",
         )
         for pattern in ("rekey/recovery-key-backup", "rotate/recovery/backup")
     ),
     Path(
         "decode-token",
         fields={
-            "encoded_token": Text("The token as generate-root gave it.", secret=True),
+            "encoded_token": Text("The encoded token that generate-root returned.", secret=True),
             "otp": Text("One-time password.", secret=True),
         },
         update=decode_token,

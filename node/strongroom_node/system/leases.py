@@ -152,23 +152,23 @@ def _parse_prefix(request: Request) -> str:
 
 _LEASE: Final[dict[str, Field]] = {"lease_id": Text("The lease."), "url_lease_id": Text("The lease, in the URL.")}
 _SYNC: Final[dict[str, Field]] = {"sync": Bool("Whether to wait until it is done.", default=True)}
-_RENEW: Final[dict[str, Field]] = {**_LEASE, "increment": Duration("How many seconds from now the lease should last.")}
+_RENEW: Final[dict[str, Field]] = {**_LEASE, "increment": Duration("Requested TTL in seconds, counted from now.")}
 _REVOKE: Final[dict[str, Field]] = {**_LEASE, **_SYNC}
-_PREFIX: Final[dict[str, Field]] = {"prefix": Text("What the lease ids begin with."), **_SYNC}
+_PREFIX: Final[dict[str, Field]] = {"prefix": Text("Prefix of the lease IDs."), **_SYNC}
 _LIST: Final[dict[str, Field]] = {
-    "prefix": Text("What the lease ids begin with."),
+    "prefix": Text("Prefix of the lease IDs."),
     **PAGE_FIELDS,
 }
 _KINDS: Final[dict[str, Field]] = {
     "type": Text("irrevocable", query=True),
-    "include_child_namespaces": Bool("Whether to look into child namespaces.", query=True),
+    "include_child_namespaces": Bool("Include child namespaces.", query=True),
     "limit": Text("At most so many; none for all.", query=True),
 }
 
 PATHS: Final = (
     Path("leases", fields=_KINDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
     Path("leases/count", fields=_KINDS, read=count_irrevocable, help="Count irrevocable leases."),
-    Path("leases/lookup", fields=_LEASE, update=lookup_lease, where=Where.ANY, help="Look a lease up."),
+    Path("leases/lookup", fields=_LEASE, update=lookup_lease, where=Where.ANY, help="Look up a lease."),
     Path("leases/lookup", fields=_LIST, list=list_leases, sudo=True, help="List leases."),
     Path("leases/lookup/{prefix+}", fields=_LIST, list=list_leases, sudo=True, help="List leases below a prefix."),
     Path("leases/renew", fields=_RENEW, update=renew_lease, help="Renew a lease."),

@@ -40,7 +40,7 @@ PATHS = (
     Path(
         "mfa/validate",
         fields={
-            "mfa_request_id": Text("Id of the login, from its answer.", required=True),
+            "mfa_request_id": Text("MFA request ID from the login response.", required=True),
             "mfa_payload": _Payload(
                 "By id or name of an MFA method, a list with the passcode; empty without one.", required=True
             ),

@@ -29,7 +29,9 @@ PATHS = (
     Path(
         "monitor",
         fields={
-            "log_level": Text("The least severe messages to send, whatever the server itself writes.", query=True),
+            "log_level": Text(
+                "Minimum level of the streamed messages, regardless of the server's log level.", query=True
+            ),
             "log_format": Text("standard or json.", query=True),
         },
         read=stream_log,

@@ -26,12 +26,12 @@ _LISTS = (
 
 ENABLE_FIELDS: dict[str, Field] = {
     "type": Text("Type of the engine or auth method, such as kv or userpass."),
-    "description": Text("What the mount is for."),
-    "config": Map("Settings of the mount, as its tune path takes them."),
+    "description": Text("Description of the mount."),
+    "config": Map("Settings of the mount, with the fields of its tune path."),
     "options": Map("Options of the engine, such as version for kv."),
-    "local": Bool("Keep the mount out of replication.", default=False),
+    "local": Bool("Exclude the mount from replication.", default=False),
     "seal_wrap": Bool("Wrap critical values by the seal as well.", default=False),
-    "external_entropy_access": Bool("Take entropy from the seal.", default=False),
+    "external_entropy_access": Bool("Use the seal as an entropy source.", default=False),
     "plugin_name": Text("Name of the plugin; the older form of type."),
     "plugin_version": Text("Version of the plugin."),
 }
@@ -39,7 +39,7 @@ ENABLE_FIELDS: dict[str, Field] = {
 TUNE_FIELDS: dict[str, Field] = {
     "default_lease_ttl": Text("Default lease TTL; `system` for the server's."),
     "max_lease_ttl": Text("Maximum lease TTL; `system` for the server's."),
-    "description": Text("What the mount is for."),
+    "description": Text("Description of the mount."),
     "audit_non_hmac_request_keys": StringList("Request keys that audit devices show in clear."),
     "audit_non_hmac_response_keys": StringList("Response keys that audit devices show in clear."),
     "options": Map("Options of the engine. An empty value removes an option."),
@@ -253,5 +253,5 @@ def warn_of_ineffective_settings(parts: Components, mount: Mount, fields: dict[s
         if parts.plugins.find_type(mount.type, is_auth=mount.is_auth).alias_of_login is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
-            warnings.append(f"user_lockout_config has unrecognized keys. It takes: {', '.join(_LOCKOUT_FIELDS)}.")
+            warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")
     return Response(warnings=warnings) if warnings else None

@@ -165,9 +165,9 @@ PATHS = (
     ),
     Path(
         "remount/status/{migration_id}",
-        fields={"migration_id": Text("Identifier that the move was answered with.")},
+        fields={"migration_id": Text("Migration ID that the remount returned.")},
         read=read_remount_status,
         where=Where.ACTIVE,
-        help="Show how a move went.",
+        help="Show the status of a mount migration.",
     ),
 )

@@ -24,11 +24,11 @@ _VERBS = {
 _PLACEHOLDER = re.compile(r"\{(\w+)[+*]?\}")
 _ERRORS = {
     "4XX": {
-        "description": "The request was refused.",
+        "description": "The request was rejected.",
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Errors"}}},
     },
     "5XX": {
-        "description": "The node could not answer.",
+        "description": "The node could not handle the request.",
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Errors"}}},
     },
 }
@@ -213,12 +213,12 @@ def _describe_operation(
         "summary": path.help,
         "tags": ["auth" if mount.is_auth else "system" if mount.path == "sys/" else "secrets"],
         "parameters": [_describe_parameter(name, field, "query") for name, field in query.items()],
-        "responses": {"200": {"description": "OK"}, "204": {"description": "Done, with nothing to say."}, **_ERRORS},
+        "responses": {"200": {"description": "OK"}, "204": {"description": "Success, with an empty body."}, **_ERRORS},
     }
     if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
         answer_name = written.add_body_schema(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
-        found["responses"]["200"] = {"description": "The `data` of the answer.", "content": content}
+        found["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
     if path.unauthenticated:
         found["security"] = []
     if operation is Operation.LIST:

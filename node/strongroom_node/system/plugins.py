@@ -86,7 +86,7 @@ async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
 _TYPED = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
-    Path("plugins/catalog", read=read_catalog, help="List what can be mounted."),
+    Path("plugins/catalog", read=read_catalog, help="List the plugins in the catalog."),
     Path("plugins/catalog/{type}", fields=_TYPED, list=list_plugins, sudo=True, help="List the plugins of a kind."),
     Path(
         "plugins/catalog/{type}/{name}",
@@ -106,7 +106,7 @@ PATHS = (
         },
         update=reload_engines,
         sudo=True,
-        help="Make the engines of a plugin anew.",
+        help="Recreate the engines of a plugin.",
     ),
     Path(
         "plugins/reload/{type}/{name}",

@@ -42,7 +42,7 @@ async def _profile_cpu(request: Request) -> Profile:
     if not 1 <= seconds <= PROFILE_SECONDS_MAX:
         raise BadRequest(f"seconds must be from 1 to {PROFILE_SECONDS_MAX}")
     if _sampling.locked():
-        raise Unavailable("another profile is being taken; try again when it has ended")
+        raise Unavailable("another profile is in progress; retry when it has finished")
     is_over = threading.Event()
     async with _sampling:
         try:
@@ -55,7 +55,7 @@ _KINDS: Final[dict[str, tuple[str, Callable[[Request], Awaitable[Profile]]]]] = 
     "allocs": ("Objects in memory by type; the same as heap.", _profile_heap),
     "goroutine": ("Stacks of all tasks and threads.", _profile_tasks),
     "heap": ("Objects in memory by type.", _profile_heap),
-    "profile": ("Stacks that use the processor, for 30 seconds or as many as are asked for.", _profile_cpu),
+    "profile": ("CPU profile, sampled for 30 seconds or the requested duration.", _profile_cpu),
     "threadcreate": ("Stacks of all threads.", _profile_threads),
 }
 
@@ -80,11 +80,11 @@ def _declare_path(name: str) -> Path:
 
     fields = {"debug": Int("1 for text.", query=True)}
     if take is _profile_cpu:
-        fields["seconds"] = Int(f"How long to look, at most {PROFILE_SECONDS_MAX}.", query=True)
+        fields["seconds"] = Int(f"Sampling duration in seconds, at most {PROFILE_SECONDS_MAX}.", query=True)
     return Path(f"pprof/{name}", fields=fields, read=read, where=Where.OWN, help=summary)
 
 
 PATHS = (
-    Path("pprof", read=list_profiles, where=Where.OWN, help="List the profiles that can be taken."),
+    Path("pprof", read=list_profiles, where=Where.OWN, help="List the available profiles."),
     *map(_declare_path, _KINDS),
 )

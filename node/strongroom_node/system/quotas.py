@@ -68,7 +68,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         if other.name != rule.name and (other.path, other.role) == (rule.path, rule.role):
             raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
     if rule.name not in known and len(known) >= QUOTAS_MAX:
-        raise BadRequest(f"there are {QUOTAS_MAX} rate limits already")
+        raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
     await engine.parts.quotas.put(rule)
 
 
@@ -112,7 +112,7 @@ PATHS = (
     Path(
         "quotas/config",
         fields={
-            "enable_rate_limit_audit_logging": Bool("Audit requests that a rate limit refused."),
+            "enable_rate_limit_audit_logging": Bool("Audit requests that a rate limit rejected."),
             "enable_rate_limit_response_headers": Bool("Show clients their limits in headers."),
             "rate_limit_exempt_paths": StringList("Paths that no rate limit counts."),
             "absolute_rate_limit_exempt_paths": StringList("More exempt paths, relative to the root namespace."),
@@ -132,8 +132,8 @@ PATHS = (
             "role": Text("Login role that is limited."),
             "rate": Number("Requests per interval."),
             "interval": Duration("Length of the window."),
-            "block_interval": Duration("How long a client that went over is refused."),
-            "inheritable": Bool("Holds for child namespaces too."),
+            "block_interval": Duration("How long a client is blocked after exceeding the limit."),
+            "inheritable": Bool("Apply to child namespaces too."),
             **_GROUPING_FIELDS,
         },
         answer=_GROUPING_FIELDS,

@@ -46,7 +46,7 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
     node_id = _parse_server_id(request)
     if await require_raft_cluster(engine).membership.remove(node_id):
         return None
-    return build_empty_response(f'"{node_id[:128]}" is no member of the cluster: nobody was removed')
+    return build_empty_response(f'"{node_id[:128]}" is not a member of the cluster; no node was removed')
 
 
 async def promote_peer(engine: "SystemEngine", request: Request) -> None:
@@ -126,27 +126,29 @@ PATHS = (
     Path("storage/raft/configuration", read=read_configuration, help="List the members of the cluster."),
     Path("storage/raft/remove-peer", fields=_SERVER, update=remove_peer, help="Remove a node from the cluster."),
     Path("storage/raft/promote", fields=_SERVER, update=promote_peer, help="Let a node have a vote again."),
-    Path("storage/raft/demote", fields=_SERVER, update=demote_peer, help="Take a node's vote for good."),
+    Path("storage/raft/demote", fields=_SERVER, update=demote_peer, help="Make a node a permanent non-voter."),
     Path(
         "storage/raft/autopilot/configuration",
         fields={
             "cleanup_dead_servers": Bool("Remove members that are dead."),
-            "dead_server_last_contact_threshold": Duration("How long without contact makes a member dead."),
+            "dead_server_last_contact_threshold": Duration(
+                "Time without contact after which a member is considered dead."
+            ),
             "disable_upgrade_migration": Bool("Accepted and without effect."),
-            "last_contact_threshold": Duration("How long without contact makes a member unhealthy."),
-            "max_trailing_logs": Int("How many entries a healthy member may be behind."),
+            "last_contact_threshold": Duration("Time without contact after which a member is considered unhealthy."),
+            "max_trailing_logs": Int("Maximum number of log entries that a healthy member may lag behind."),
             "min_quorum": Int("Fewer voters than this are never left by a clean-up."),
-            "server_stabilization_time": Duration("How long a new member must be healthy to get its vote."),
+            "server_stabilization_time": Duration("How long a new member must be healthy before it becomes a voter."),
         },
         read=read_autopilot_config,
         update=configure_autopilot,
-        help="How autopilot is set up.",
+        help="Autopilot configuration.",
     ),
     Path(
         "storage/raft/autopilot/state",
         read=read_autopilot_state,
         where=Where.ACTIVE,
-        help="How autopilot sees the members.",
+        help="Autopilot's view of the members' health.",
     ),
     Path(
         "storage/raft/bootstrap/challenge",
@@ -154,21 +156,21 @@ PATHS = (
         update=issue_join_challenge,
         unauthenticated=True,
         where=Where.ACTIVE,
-        help="Make a challenge for a node that wants to join.",
+        help="Issue a challenge to a joining node.",
     ),
     Path(
         "storage/raft/bootstrap/answer",
         fields={
             **_SERVER,
-            "challenge": Text("The challenge that is answered, in base64."),
-            "answer": Text("The answer, in base64.", secret=True),
+            "challenge": Text("The challenge, in base64."),
+            "answer": Text("The decrypted challenge, in base64.", secret=True),
             "cluster_addr": Text("Where other nodes dial the new one: host:port."),
-            "non_voter": Bool("Never give the node a vote."),
-            "format": Int("The newest format of log and messages that the node reads."),
+            "non_voter": Bool("Join as a permanent non-voter."),
+            "format": Int("The latest log and message format that the node supports."),
         },
         update=verify_join_answer,
         unauthenticated=True,
         where=Where.ACTIVE,
-        help="Let a node in that has answered its challenge.",
+        help="Admit a node that has decrypted its challenge.",
     ),
 )

@@ -48,7 +48,7 @@ async def read_entry(engine: "SystemEngine", request: Request) -> Response | Non
     try:
         return Response(data={"value": value.decode()})
     except UnicodeDecodeError as error:
-        raise BadRequest("the value is no text; ask with encoding=base64") from error
+        raise BadRequest("the value is not valid UTF-8; read it with encoding=base64") from error
 
 
 async def write_entry(engine: "SystemEngine", request: Request) -> None:

@@ -121,7 +121,7 @@ PATHS = (
         where=Where.OWN,
         help="Metrics of this node.",
     ),
-    Path("in-flight-req", read=list_in_flight_requests, where=Where.OWN, help="Requests under way on this node."),
+    Path("in-flight-req", read=list_in_flight_requests, where=Where.OWN, help="Requests in flight on this node."),
     Path("seal-backend-status", read=read_seal_backend_status, where=Where.OWN, help="Health of this node's seal."),
     Path("host-info", read=read_host_info, where=Where.OWN, help="Describe the machine of this node."),
 )

@@ -57,7 +57,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
         try:
             shown = await _read_setting(route, path, name, request)
         except (FrameInvalid, msgspec.DecodeError):
-            warnings.append(f"{last} is left out: its record is damaged")
+            warnings.append(f"{last} is omitted: its record is corrupt")
             continue
         if shown is not None:
             found[last] = shown
@@ -136,13 +136,16 @@ async def _read_setting(route: Route, path: Path, name: str, asking: Request) ->
 PATHS = (
     Path(
         "settings",
-        fields={**PAGE_FIELDS, "after": Text("Begin behind this path; `after` of the answer before.", query=True)},
+        fields={
+            **PAGE_FIELDS,
+            "after": Text("Start after this path; pass `after` from the previous response.", query=True),
+        },
         read=export_settings,
         answer={
-            "settings": Map("What is set, by path."),
-            "after": Text("Where to go on; only if there are more."),
+            "settings": Map("The settings, by path."),
+            "after": Text("Cursor of the next page; absent on the last page."),
         },
         help="Read all settings that the token may read.",
-        description="Each may be written back to its path. Secrets are left out; a write keeps them.",
+        description="Each may be written back to its path. Secret fields are omitted, and a write preserves them.",
     ),
 )

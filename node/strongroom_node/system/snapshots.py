@@ -40,7 +40,7 @@ async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> No
 async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
     archives = require_snapshot_support(engine)
     if request.upload is None:
-        raise BadRequest("no snapshot given: it is the body of the request")
+        raise BadRequest("no snapshot provided: send it as the request body")
     await archives.restorer.restore(request.upload, is_forced=is_forced)
 
 
@@ -52,15 +52,15 @@ PATHS = (
         where=Where.OWN,
         help="Save a snapshot of the cluster, or restore one.",
         description=(
-            "Reading gives the whole state, encrypted as it is stored, as a gzip'd tar; any node does. Writing one"
-            " back, as the body of the request and on the active node, puts it in the place of everything."
+            "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node serves it. A "
+            "write to the active node, with an archive as the request body, replaces the full state."
         ),
     ),
     Path(
         "storage/raft/snapshot-force",
         update=force_restore_snapshot,
         where=Where.OWN,
-        help="Restore a snapshot that was made under other keys.",
+        help="Restore a snapshot that was taken under different keys.",
         description="Afterwards every node is sealed, until it is opened with the keys of the snapshot.",
     ),
 )

@@ -59,8 +59,18 @@ _TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the r
 
 PATHS: Final = (
     Path("wrapping/wrap", update=wrap_data, arbitrary=True, help="Wrap any JSON object."),
-    Path("wrapping/unwrap", fields=_TOKEN, update=unwrap_response, help="Get what was wrapped, once."),
-    Path("wrapping/rewrap", fields=_TOKEN, update=rewrap_response, help="Get another token for what was wrapped."),
+    Path(
+        "wrapping/unwrap",
+        fields=_TOKEN,
+        update=unwrap_response,
+        help="Return the wrapped response and revoke the wrapping token.",
+    ),
+    Path(
+        "wrapping/rewrap",
+        fields=_TOKEN,
+        update=rewrap_response,
+        help="Move a wrapped response to a new wrapping token.",
+    ),
     Path(
         "wrapping/lookup",
         fields=_TOKEN,

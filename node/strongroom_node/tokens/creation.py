@@ -43,7 +43,7 @@ class TokenRequest(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the token ID."""
-        return f"<Asked {self.display_name or self.type}>"
+        return f"<TokenRequest {self.display_name or self.type}>"
 
 
 class CreationContext(msgspec.Struct, frozen=True):
@@ -206,7 +206,7 @@ def _resolve_token_type(wish: TokenRequest, role: TokenRole | None) -> str:
     if role is not None and role.service_only_limits:
         # A batch token is not stored, so these limits could not be enforced.
         raise BadRequest(
-            f'the role sets "{role.service_only_limits[0]}", which batch tokens cannot have: ask for type "service"'
+            f'the role sets "{role.service_only_limits[0]}", which batch tokens cannot have: request type "service"'
         )
     return "batch"
 

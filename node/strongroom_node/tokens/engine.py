@@ -257,32 +257,32 @@ async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noq
 
 _CREATE: Final[dict[str, Field]] = {
     "id": Text("The token's own text; needs root or sudo."),
-    "policies": StringList("Policies of the token; the caller's if none are given."),
+    "policies": StringList("Policies of the token; defaults to the caller's."),
     "meta": KeyValue("Metadata that goes to the audit log."),
     "display_name": Text("A name for the token."),
     "type": Text("service or batch"),
-    "ttl": DurationText("How long the token lasts at first."),
+    "ttl": DurationText("Initial TTL of the token."),
     "lease": DurationText("Use ttl.", deprecated=True),
-    "explicit_max_ttl": DurationText("The hard end, counted from now."),
-    "period": DurationText("Makes a periodic token; needs root or sudo."),
-    "num_uses": Int("How often the token may be used; 0 means without limit."),
+    "explicit_max_ttl": DurationText("Maximum lifetime, regardless of renewals."),
+    "period": DurationText("Renewal period of a periodic token; requires root or sudo."),
+    "num_uses": Int("Maximum number of uses; 0 means unlimited."),
     "renewable": Bool("Whether the token may be renewed.", default=True),
-    "no_parent": Bool("Make an orphan; needs root or sudo."),
+    "no_parent": Bool("Create an orphan token; requires root or sudo."),
     "no_default_policy": Bool("Go without the default policy."),
     "entity_alias": Text("The entity alias the token acts for; needs a role that allows it."),
 }
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The token.", secret=True)}
 _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
-_INCREMENT: Final[dict[str, Field]] = {"increment": Duration("How many seconds from now the token should last.")}
+_INCREMENT: Final[dict[str, Field]] = {"increment": Duration("Requested TTL in seconds, counted from now.")}
 
 PATHS: Final = (
-    Path("create", fields=_CREATE, update=create_child, help="Make a token."),
-    Path("create-orphan", fields=_CREATE, update=create_orphan, help="Make a token without a parent."),
+    Path("create", fields=_CREATE, update=create_child, help="Create a token."),
+    Path("create-orphan", fields=_CREATE, update=create_orphan, help="Create an orphan token."),
     Path(
         "create/{role_name}",
         fields={"role_name": Text("Name of the role"), **_CREATE},
         update=create_by_role,
-        help="Make a token within the limits of a role.",
+        help="Create a token against a role.",
     ),
     Path(
         "lookup",
@@ -330,12 +330,12 @@ PATHS: Final = (
 
 
 def _reject_direct_creation(context: MountContext) -> Engine:
-    raise TypeError(f"the token engine at {context.mount.path} needs its store: the core makes it")
+    raise TypeError(f"the token engine at {context.mount.path} needs a token store, so only the core can create it")
 
 
 ENGINE = EngineType(
     name="token",
-    summary="Tokens that tokens make.",
+    summary="Token-based credentials.",
     make=_reject_direct_creation,
     paths=PATHS,
     is_auth=True,

@@ -60,7 +60,7 @@ def draft_login_token(
             internal=login.internal,
         )
     elif wished.num_uses:
-        warnings.append("token_num_uses has no effect: the mount makes batch tokens only, whose uses nobody counts")
+        warnings.append("token_num_uses has no effect: the mount issues only batch tokens, whose uses are not counted")
     return TokenDraft(entry, warnings)
 
 

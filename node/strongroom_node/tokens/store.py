@@ -223,7 +223,7 @@ class TokenStore:
         token = batch.encrypt_token(key, draft)
         made = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
         if made is None:
-            raise Unavailable("the batch key changed meanwhile")
+            raise Unavailable("the batch key changed concurrently")
         return token, made
 
     def _require_parent(self, tx: Transaction, parent: str) -> None:

@@ -95,7 +95,7 @@ async def test_nothing_is_done_unless_the_request_is_recorded(audited):
     node, keeper = audited
     keeper.fails_on = "request"
     refused = await node.refusal("update", "secret/data/x", data={"a": 1})
-    assert "nothing was done" in refused.messages[0]
+    assert "was not executed" in refused.messages[0]
     keeper.fails_on = ""
     assert isinstance(await node.refusal("read", "secret/data/x"), errors.NotFound)
 

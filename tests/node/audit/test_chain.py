@@ -84,7 +84,7 @@ def test_who_makes_the_rest_anew_is_found_by_what_the_cluster_knows(at):
 
 
 def test_a_log_that_the_cluster_never_heard_of():
-    assert "knows no chain" in faults(LOG, {})[0].what
+    assert "no anchor for chain" in faults(LOG, {})[0].what
     assert "no record" in faults([])[0].what
 
 

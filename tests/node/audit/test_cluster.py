@@ -29,7 +29,7 @@ def test_every_node_records_what_it_answers(tmp_path) -> None:
             more = {"VAULT_ADDR": standby.address, "VAULT_TOKEN": cluster.token}
             run = subprocess.run(command, env=clean_environment(tmp_path, more), capture_output=True, check=False)
             told = json.loads(run.stdout)
-            assert all("knows no chain" in fault for fault in told["faults"]), "\n".join(told["faults"])
+            assert all("no anchor for chain" in fault for fault in told["faults"]), "\n".join(told["faults"])
             return run.returncode == 0 and {chain["node"] for chain in told["chains"]} == {"n0", "n1", "n2"}
 
         cluster.wait(verified, "the log is verified")

@@ -78,7 +78,7 @@ async def test_a_dead_device_can_be_removed_when_nothing_else_goes(node):
     node.core.auditing.spool._bytes_max = 1
     await node.ask("read", "sys/mounts")
     refused = await node.refusal("update", "secret/data/x", data={"a": "b"})
-    assert "nothing was done" in refused.messages[0]
+    assert "was not executed" in refused.messages[0]
     assert node.core.auditing.writer.is_failing
     assert "log/" in (await node.ask("read", "sys/audit")).data
     await node.refusal("delete", "sys/audit/log", "hvs.guessed")
@@ -150,7 +150,7 @@ async def test_a_slow_receiver_gets_nothing_twice(node, tmp_path):
         for _ in range(4):
             await node.ask("read", "sys/mounts")
         refusals = {""}
-        while "receiver takes nothing" not in max(refusals, key=len):
+        while "receiver is not reading" not in max(refusals, key=len):
             refusals |= {each.refusal for each in node.core.auditing.deliveries}
             await asyncio.sleep(0)
         received, _ = listener.accept()

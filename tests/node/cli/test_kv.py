@@ -215,7 +215,7 @@ def test_enable_versioning(strongroom, vault: FakeVault) -> None:
 def test_a_flag_about_versions_does_nothing_where_there_are_none(strongroom, v1: FakeVault, words: list[str]) -> None:
     outcome = strongroom("kv", *words)
     assert (outcome.code, outcome.out) == (1, "")
-    assert outcome.err.startswith("kv/ is a K/V engine of version 1, which keeps no versions: ")
+    assert outcome.err.startswith("kv/ is a K/V engine of version 1, which is unversioned: ")
     assert v1.paths() == ["GET " + PREFLIGHT + "kv/a"]
 
 
@@ -276,7 +276,7 @@ def test_a_forgotten_mount_is_named(strongroom, vault: FakeVault, path: str, eng
 def test_what_a_refused_command_needs(strongroom, vault: FakeVault) -> None:
     vault.answer("PUT", "auth/userpass/users/cy", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss")
-    assert 'What a policy has to allow: "vault write -output-policy auth/userpass/users/cy ..."' in outcome.err
+    assert 'To print the required policy: "vault write -output-policy auth/userpass/users/cy ..."' in outcome.err
     assert "\nTo see why: vault policy explain write auth/userpass/users/cy\n" in outcome.err
     assert outcome.err.endswith('"vault token lookup"\n')
     assert "p4ss" not in outcome.err
@@ -288,7 +288,7 @@ def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> N
     outcome = strongroom("kv", "get", "-version=99", "secret/b")
     assert outcome.code == 2
     assert outcome.err == (
-        'No value found at secret/data/b\nAsked for was version 99. Which there are: "vault kv metadata get secret/b"\n'
+        'No value found at secret/data/b\nVersion 99 was requested. To list the versions: "vault kv metadata get secret/b"\n'
     )
     v2.answer("GET", "secret/data/b?version=99", {"errors": []}, status=404)
     v2.answer("GET", "secret/data/b", {"data": {"data": {}, "metadata": METADATA}})

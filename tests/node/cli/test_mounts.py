@@ -246,7 +246,7 @@ def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> 
     vault.answer("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
     outcome = strongroom("monitor")
     assert (outcome.code, outcome.out) == (2, "one\n")
-    assert outcome.err == "The log has ended: the server's response is truncated\n"
+    assert outcome.err == "The log stream was interrupted: the server's response is truncated\n"
     folder = tmp_path / "bundle"
     targets = ("-target=log", "-target=server-status")
     assert strongroom("debug", "-duration=1s", "-compress=false", f"-output={folder}", *targets).err == ""
@@ -275,7 +275,7 @@ def test_a_bundle_that_lacks_something_says_so(strongroom, vault: FakeVault, tmp
     outcome = strongroom("debug", "-duration=0", f"-output={tmp_path}/bundle", *targets)
     assert outcome.code == 0
     assert outcome.err == (
-        "WARNING! The bundle lacks what the server refused:\n\n  * metrics, host, pprof: permission denied\n"
+        "WARNING! The bundle is incomplete because these requests failed:\n\n  * metrics, host, pprof: permission denied\n"
     )
 
 

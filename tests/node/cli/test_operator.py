@@ -184,7 +184,7 @@ def test_rekey_of_a_seal_without_unseal_keys(strongroom, vault: FakeVault) -> No
     vault.answer("GET", "sys/rekey/init", status)
     vault.answer("PUT", "sys/rekey/update", {"complete": True, "nonce": "n1", "keys": [], "keys_base64": []})
     warned = strongroom("operator", "rekey", "-init", "-key-shares=5", "-key-threshold=3").err
-    assert "so none are made" in " ".join(warned.split())
+    assert "so no unseal keys are generated" in " ".join(warned.split())
     assert "-target=recovery" in warned
     done = strongroom("operator", "rekey", "-nonce=n1", "a2V5").out
     assert "The root key was replaced" in done
@@ -290,10 +290,10 @@ def test_raft(strongroom, vault: FakeVault) -> None:
         vault.answer("PUT", f"sys/storage/raft/{verb}", status=204)
         assert "successfully!" in strongroom("operator", "raft", verb, "n1").out
         assert vault.asked[-1].json == {"server_id": "n1"}
-    vault.answer("PUT", "sys/storage/raft/remove-peer", status=204, X_Strongroom_Warning="nobody was removed")
+    vault.answer("PUT", "sys/storage/raft/remove-peer", status=204, X_Strongroom_Warning="no node was removed")
     vault.answers["PUT", "sys/storage/raft/remove-peer"].pop(0)
     outcome = strongroom("operator", "raft", "remove-peer", "n9")
-    assert (outcome.code, outcome.out, outcome.err) == (0, "", "nobody was removed\n")
+    assert (outcome.code, outcome.out, outcome.err) == (0, "", "no node was removed\n")
     assert strongroom("operator", "raft", "promote").err == "Incorrect arguments (expected 1, got 0)\n"
     vault.answer("POST", "sys/storage/raft/join", {"joined": True})
     assert strongroom("operator", "raft", "join", "http://a").out.endswith("Joined    true\n")
@@ -341,7 +341,7 @@ def test_a_share_that_was_given_already_is_told(strongroom, vault: FakeVault) ->
     assert strongroom("operator", "unseal", "a").err == ""
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 0
-    assert outcome.err == "This share was given already, and counts once: the progress is still 1/2.\n"
+    assert outcome.err == "This share was already submitted and counts only once: the progress is still 1/2.\n"
     assert "PUT -H" not in strongroom("operator", "unseal", "-output-curl-string", "a").out.split("sys/unseal")[1]
 
 
@@ -350,7 +350,7 @@ def test_a_share_from_standard_input_that_lets_the_node_join(strongroom, vault: 
     vault.answer("PUT", "sys/unseal", {**SEAL, "progress": 0})
     outcome = strongroom("operator", "unseal", "-", stdin=b"share\n")
     assert (outcome.code, vault.asked[1].json["key"]) == (0, "share")
-    assert "this node joins its cluster now" in outcome.err
+    assert "this node is joining its cluster" in outcome.err
 
 
 def test_a_share_for_a_node_that_no_cluster_has_invited_yet(strongroom, vault: FakeVault) -> None:
@@ -367,8 +367,8 @@ def test_shares_that_do_not_belong_together(strongroom, vault: FakeVault) -> Non
     vault.answer("PUT", "sys/unseal", {"errors": ["all parts must be the same length"]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2
-    assert "* all parts must be the same length\n\nThese shares do not belong together" in outcome.err
-    assert "begin again" in outcome.err.replace("\n", " ")
+    assert "* all parts must be the same length\n\nThese shares do not combine" in outcome.err
+    assert "start again" in outcome.err.replace("\n", " ")
 
 
 @pytest.mark.parametrize(

@@ -76,7 +76,7 @@ def test_a_restore_tells_what_is_live_now(strongroom, vault: FakeVault, tmp_path
     live = "Success! The snapshot of 2026-01-02T03:04:05Z of the cluster the-name with the index 77 has taken"
     outcome = strongroom(*SNAPSHOT, "restore", str(path))
     assert (outcome.out, outcome.err.startswith(live), "sealed" in outcome.err) == ("", True, False)
-    assert "Tokens are those of the snapshot, too." in outcome.err
+    assert "Tokens were restored from the snapshot too." in outcome.err
     outcome = strongroom(*SNAPSHOT, "restore", "-force", str(path))
     assert outcome.err.startswith(live)
     assert 'On each node: "vault operator unseal"' in outcome.err.replace("\n", " ")
@@ -198,7 +198,7 @@ def test_what_is_no_snapshot_gets_no_name(strongroom, vault: FakeVault, tmp_path
         vault.answer("GET", "sys/storage/raft/snapshot", bad)
         outcome = strongroom(*SNAPSHOT, "save", str(tmp_path / "a.snap"))
         assert outcome.code == 2
-        assert "no whole snapshot" in outcome.err
+        assert "incomplete snapshot" in outcome.err
         assert (tmp_path / "a.snap.incomplete").read_bytes() == bad
         assert not (tmp_path / "a.snap").exists()
 
@@ -293,13 +293,13 @@ def test_bombs_and_strangers_are_refused() -> None:
     files = members_of(WHOLE)
     for name in ("meta.json", "SHA256SUMS", "SHA256SUMS.sealed", "../state.bin", "x" * 150):
         broken(packed({**files, name: bytes(2 << 20)}))
-    assert "does not belong" in broken(packed({"etc/passwd": b"x", **files}))
+    assert "unexpected file" in broken(packed({"etc/passwd": b"x", **files}))
     link = tarfile.TarInfo("state.bin")
     link.type, link.linkname = tarfile.SYMTYPE, "/etc/passwd"
     made = io.BytesIO()
     with tarfile.open(fileobj=made, mode="w") as opened:
         opened.addfile(link)
-    assert "something else" in broken(gzip.compress(made.getvalue()))
+    assert "not a regular file" in broken(gzip.compress(made.getvalue()))
     pax = tarfile.TarInfo("meta.json")
     pax.type, pax.size = tarfile.XHDTYPE, 1 << 40
     broken(gzip.compress(pax.tobuf(tarfile.GNU_FORMAT) + bytes(10_000)))

@@ -69,7 +69,7 @@ def test_a_password_is_typed_and_in_no_process_list(strongroom, vault: FakeVault
     assert seen()["password"] == "s3cret\n"
     assert seen()["words"][1:] == ["ssh", "ubuntu@127.0.0.1"]
     outcome = strongroom("ssh", "-mode=otp", "-role=otp", "ubuntu@127.0.0.1", PATH="/nowhere")
-    assert "Type this password" in outcome.err
+    assert "Enter this password" in outcome.err
     assert "s3cret" in outcome.err
     assert seen()["words"] == ["ubuntu@127.0.0.1"]
 

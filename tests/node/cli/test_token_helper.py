@@ -51,7 +51,8 @@ def test_a_token_that_an_editor_saved(tmp_path: Path, encoding: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "reason"), [(b"hvs.\xfc", "is not UTF-8: line 1 has the byte 0xfc"), (b"a\nb", "but several lines")]
+    ("content", "reason"),
+    [(b"hvs.\xfc", "is not UTF-8: line 1 has the byte 0xfc"), (b"a\nb", "contains several lines")],
 )
 def test_a_file_without_a_token_is_named(tmp_path: Path, content: bytes, reason: str) -> None:
     path = tmp_path / ".vault-token"

@@ -40,14 +40,14 @@ def outage(system, error):
     ("error", "reason"),
     [
         (ConnectionRefusedError(111, "Connect call failed ('10.0.0.1', 5432)"), "connection refused"),
-        (TimeoutError(), "no answer in time"),
+        (TimeoutError(), "timed out"),
         (SystemUnreachable("it is starting up"), "it is starting up"),
         (ssl.SSLCertVerificationError(1, "certificate verify failed"), "certificate verify failed"),
         (OSError("no route"), "no route"),
     ],
 )
 def test_an_outage_names_the_system_and_the_reason(system, clock, error, reason):
-    assert outage(system, error) == f'database "pg" cannot be reached ({reason})'
+    assert outage(system, error) == f'database "pg" is unreachable ({reason})'
     assert (system.state, system.error, system.since) == ("away", reason, clock())
 
 
@@ -56,7 +56,7 @@ def test_while_a_system_is_away_requests_are_refused_at_once_and_one_tries(syste
     outage(system, ConnectionResetError())
     outage(system, TimeoutError())
     assert system.next_probe_time == clock() + 2
-    with pytest.raises(SystemUnreachable, match=r'"pg" cannot be reached \(no answer in time\), next try in 2 s'):
+    with pytest.raises(SystemUnreachable, match=r'"pg" is unreachable \(timed out\), next retry in 2 s'):
         system.require()
     clock.advance(2)
     system.require()
@@ -89,7 +89,7 @@ def test_so_many_requests_may_wait_and_all_is_counted(system, metrics):
     waiting = [system.waiting() for _ in range(QUEUED_MAX)]
     for each in waiting:
         each.__enter__()
-    with pytest.raises(Unavailable, match="too much to do"), system.waiting():
+    with pytest.raises(Unavailable, match="is overloaded"), system.waiting():
         pass
     for each in waiting:
         each.__exit__(None, None, None)

@@ -510,7 +510,7 @@ async def test_a_write_waits_for_no_other_mount(node):
 
     await written_during("update", "sys/mounts/kv/tune", description="the same store")
     assert view.walk() == ["unversioned/data/a"]
-    with pytest.raises(errors.BadRequest, match="kv/ was changed meanwhile"):
+    with pytest.raises(errors.BadRequest, match="kv/ was modified concurrently"):
         await written_during("update", "sys/mounts/kv/tune", options={"version": "2"})
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await written_during("delete", "sys/mounts/kv")

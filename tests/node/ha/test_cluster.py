@@ -315,7 +315,7 @@ def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> Non
         leader = cluster.leader()
         removed = cluster.standbys()[0]
         nobody = cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": "nobody"})
-        assert "no member" in nobody.headers["X-Strongroom-Warning"]
+        assert "not a member" in nobody.headers["X-Strongroom-Warning"]
         cluster.root(removed, "POST", "sys/storage/raft/remove-peer", {"server_id": removed.name})
         cluster.wait(lambda: cluster.health(removed) in {503, 530}, "the removed node is sealed")
         assert removed.ask("GET", "sys/mounts", token=cluster.token).status == 503
@@ -326,7 +326,7 @@ def test_a_removed_node_stops_serving_and_comes_back_only_empty(tmp_path) -> Non
         assert removed.ask("GET", "sys/mounts", token=cluster.token).status == 503
         assert removed.ask("GET", "sys/seal-status").body["removed_from_cluster"] is True
         again = removed.ask("POST", "sys/storage/raft/join", {"leader_api_addr": leader.address})
-        assert (again.status, "needs an empty storage folder" in again.body["errors"][0]) == (400, True)
+        assert (again.status, "an empty storage directory" in again.body["errors"][0]) == (400, True)
         assert "removed_from_cluster" not in leader.ask("GET", "sys/seal-status").body
         cluster.stop(removed)
         import shutil

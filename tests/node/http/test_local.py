@@ -10,7 +10,7 @@ async def test_a_member_that_is_to_join_says_that_it_stays(tmp_path):
     async with running_raft_node(tmp_path) as node, edge(node.core) as served:
         answer = await (await served.connect()).ask(JOIN)
         assert (answer.status, answer.json) == (200, {"joined": True})
-        assert "stays in it, nothing was changed" in answer["X-Strongroom-Warning"]
+        assert "already a member of a cluster, and nothing was changed" in answer["X-Strongroom-Warning"]
 
 
 async def test_a_status_for_health_has_three_digits():

@@ -88,4 +88,4 @@ async def test_a_damaged_record_hides_no_other(node):
     await tx.commit()
     answer = await node.ask("read", "sys/settings")
     assert "database/roles/b" in answer.data["settings"]
-    assert list(answer.warnings) == ["database/roles/a is left out: its record is damaged"]
+    assert list(answer.warnings) == ["database/roles/a is omitted: its record is corrupt"]

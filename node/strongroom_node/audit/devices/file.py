@@ -50,8 +50,8 @@ class AllowedDirectories:
                 return folder, given.relative_to(folder).parts
         allowed = ", ".join(map(str, self.allowed)) or "none"
         raise BadRequest(
-            f'sanity check failed; unable to open "{text}" for writing: audit files may be below the folders of'
-            f" audit_file_dirs in the configuration only: {allowed}"
+            f'sanity check failed; unable to open "{text}" for writing: audit files must be below one of the'
+            f" configured audit_file_dirs: {allowed}"
         )
 
 
@@ -80,7 +80,7 @@ def _parse_mode(options: Mapping[str, str]) -> int | None:
     except ValueError:
         raise BadRequest('option "mode" must be an octal number') from None
     if mode & _EXECUTABLE or not 0 <= mode <= 0o777 or (mode and not mode & stat.S_IWUSR):
-        raise BadRequest('option "mode" must let the owner write, and nobody execute')
+        raise BadRequest('option "mode" must be writable by the owner and must not be executable')
     return mode or None
 
 
@@ -148,7 +148,9 @@ class FileSink:
         found = os.fstat(file)
         is_ours = found.st_uid in {os.geteuid(), 0} and found.st_nlink == 1
         if not stat.S_ISREG(found.st_mode) or found.st_mode & _EXECUTABLE or not is_ours:
-            raise SinkFailed("file_path must be a plain file of this user, with one name, that nobody may execute")
+            raise SinkFailed(
+                "file_path must be a regular, non-executable file that this user owns, with no other hard links"
+            )
         beginning = self._prefix + b'{"time":"'
         if found.st_size and os.pread(file, len(beginning), 0) != beginning:
             raise SinkFailed("file_path is a file that is no audit log")
@@ -199,7 +201,7 @@ class StdoutSink:
             self._rest = self._rest or self._prefix + line + b"\n"
             while self._rest:
                 if not poll.poll(STDOUT_TIMEOUT_SECONDS * 1000):
-                    raise SinkFailed("nobody reads standard output")
+                    raise SinkFailed("standard output is not being read")
                 # A writable pipe accepts PIPE_BUF bytes atomically, so other writers cannot interleave within a chunk.
                 self._rest = self._rest[os.write(_STDOUT, self._rest[: select.PIPE_BUF]) :]
             self._taken += 1

@@ -46,7 +46,7 @@ def _parse_headers(text: str) -> dict[str, str]:
         raise BadRequest('option "headers" must be a JSON object of names and lists of values') from None
     headers = {name: value if isinstance(value, str) else ", ".join(value) for name, value in given.items()}
     if not all(part.isascii() and part.isprintable() for pair in headers.items() for part in pair):
-        raise BadRequest('option "headers" has what cannot stand in a header')
+        raise BadRequest('option "headers" contains an invalid header name or value')
     return headers
 
 
@@ -65,7 +65,7 @@ class HTTPSink:
         """See Sink. Probes with an empty body; a response that rejects the body as empty counts as success."""
         status = self._post_body(b"")
         if status // 100 != 2 and status not in _EMPTY:
-            raise SinkFailed(f"the collector answers with status {status}")
+            raise SinkFailed(f"the collector responded with status {status}")
 
     def write(self, lines: list[bytes]) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
@@ -78,7 +78,7 @@ class HTTPSink:
                 count += 1
             status = self._post_body(body)
             if status // 100 != 2:
-                raise SinkFailed(f"the collector answers with status {status}")
+                raise SinkFailed(f"the collector responded with status {status}")
             self._taken += count
         self._taken = 0
 

@@ -78,7 +78,7 @@ class _SocketSink(ABC):
         try:
             self.send(self._ensure_connected(), lines)
         except TimeoutError as error:
-            raise SinkFailed(f"{format_address(self._address)}: the receiver takes nothing") from error
+            raise SinkFailed(f"{format_address(self._address)}: the receiver is not reading") from error
         except OSError as error:
             self.close()
             raise SinkFailed(f"{format_address(self._address)}: {error}") from error

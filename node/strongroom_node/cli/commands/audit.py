@@ -80,9 +80,9 @@ ENABLE: Final = Command(
     $ vault audit enable file file_path=/var/log/strongroom/audit.log""",
     _enable_device,
     flags=(
-        Flag("description", "What the device is for."),
+        Flag("description", "Description of the device."),
         Flag("local", "Neither replicate the device nor have replication remove it.", kind="bool"),
-        Flag("path", "The device's name; its type unless given."),
+        Flag("path", "Path of the device; defaults to its type."),
     ),
     arguments_max=MANY,
 )

@@ -99,13 +99,13 @@ def _report_other_chains(context: Context, links: dict[str, dict[str, Any]]) -> 
 
 VERIFY: Final = Command(
     "[options] FILE...",
-    """Shows whether records of an audit log were changed, cut out, moved or put in again.
+    """Verifies that no records of an audit log were modified, removed, reordered or duplicated.
 
     $ vault audit verify /var/log/strongroom/audit.log.1 /var/log/strongroom/audit.log
 
-Give the files of one log in their order, the newest last; "-" is standard input. The log may begin anywhere, but it
-has to go on to now: of one that ends earlier (-archive) nobody can say that its end is whole. "Known To" is the last
-record that the cluster itself vouches for; nodes report theirs every five seconds.""",
+Pass the files of one log in order, the latest last; "-" is standard input. The log may start anywhere, but it
+must extend to the present: if it stops earlier (-archive), truncation cannot be detected. "Known To" is the last
+record that is anchored in the cluster; nodes report theirs every five seconds.""",
     _verify_log,
     flags=(
         FORMAT,

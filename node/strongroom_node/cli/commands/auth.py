@@ -7,13 +7,13 @@ from strongroom_node.cli.flags import Flag
 
 TOKEN_TYPE: Final = Flag(
     "token-type",
-    "The type of token the method gives.",
+    "Type of the tokens that the method issues.",
     choices=("default-service", "default-batch", "service", "batch"),
 )
 LOCKOUT: Final = (
     Flag("user-lockout-threshold", "Failed logins before a user is locked out.", kind="uint"),
     Flag("user-lockout-duration", "How long a user is locked out.", kind="duration"),
-    Flag("user-lockout-counter-reset-duration", "When failed logins are forgotten.", kind="duration"),
+    Flag("user-lockout-counter-reset-duration", "Time after which the failed login counter is reset.", kind="duration"),
     Flag("user-lockout-disable", "Never lock users out.", kind="bool"),
 )
 
@@ -33,13 +33,13 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
 
     $ vault auth enable userpass
     $ vault auth enable -path=corp ldap""",
-    disable="""Unmounts an auth method and revokes every token it gave.
+    disable="""Unmounts an auth method and revokes every token it issued.
 
     $ vault auth disable userpass/""",
     tune="""Changes the settings of a mounted auth method.
 
     $ vault auth tune -default-lease-ttl=1h userpass/""",
-    move="""Moves an auth method to another path, and revokes the tokens it gave.
+    move="""Moves an auth method to another path, and revokes the tokens it issued.
 
     $ vault auth move userpass/ people/""",
 )

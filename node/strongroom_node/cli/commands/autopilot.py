@@ -117,26 +117,38 @@ def _camelize_keys(value: Any) -> Any:
     return renamed
 
 
-GET_CONFIG: Final = Command("[options]", "Shows how autopilot is set up.", _get_config, flags=(FORMAT, DR_TOKEN))
-STATE: Final = Command("[options]", "Shows how autopilot sees each server.", _show_state, flags=(FORMAT, DR_TOKEN))
+GET_CONFIG: Final = Command("[options]", "Shows the autopilot configuration.", _get_config, flags=(FORMAT, DR_TOKEN))
+STATE: Final = Command(
+    "[options]", "Shows autopilot's view of each server's health.", _show_state, flags=(FORMAT, DR_TOKEN)
+)
 SET_CONFIG: Final = Command(
     "[options]",
-    "Changes how autopilot is set up; what is not given stays.",
+    "Updates the autopilot configuration; omitted settings are unchanged.",
     _set_config,
     flags=(
         FORMAT,
         DR_TOKEN,
         Flag("cleanup-dead-servers", "Whether dead servers are removed.", kind="*bool"),
-        Flag("dead-server-last-contact-threshold", "How long without contact makes a server dead.", kind="duration"),
+        Flag(
+            "dead-server-last-contact-threshold",
+            "Time without contact after which a server is considered dead.",
+            kind="duration",
+        ),
         Flag(
             "disable-upgrade-migration",
             "Autopilot never migrates between versions.",
             kind="*bool",
             placeholder="ignored",
         ),
-        Flag("last-contact-threshold", "How long without contact makes a server unhealthy.", kind="duration"),
-        Flag("max-trailing-logs", "How many entries a healthy server may be behind.", kind="uint"),
+        Flag(
+            "last-contact-threshold",
+            "Time without contact after which a server is considered unhealthy.",
+            kind="duration",
+        ),
+        Flag("max-trailing-logs", "Maximum number of log entries that a healthy server may lag behind.", kind="uint"),
         Flag("min-quorum", "Below this many servers, dead ones are not removed.", kind="uint"),
-        Flag("server-stabilization-time", "How long a server must be healthy to get a vote.", kind="duration"),
+        Flag(
+            "server-stabilization-time", "How long a server must be healthy before it becomes a voter.", kind="duration"
+        ),
     ),
 )

@@ -166,7 +166,7 @@ SNAPSHOT_ID: Final = Flag(
 )
 READ: Final = Command(
     "[options] PATH [K=V...]",
-    """Reads what is at a path: a secret, credentials made on the spot, configuration.
+    """Reads data from a path: a secret, dynamic credentials or configuration.
 
     $ vault read secret/data/my-secret""",
     _read_path,
@@ -177,7 +177,7 @@ READ: Final = Command(
 )
 WRITE: Final = Command(
     "[options] PATH [DATA K=V...]",
-    """Writes data to a path. What that does is up to the engine mounted there.
+    """Writes data to a path. The effect depends on the engine mounted there.
 
 A value that begins with "@" is read from a file, "-" from standard input. "@file.json"
 and "-" alone are JSON objects. A backslash keeps a leading "@" as it is.
@@ -199,7 +199,7 @@ PATCH: Final = WRITE._replace(
 )
 DELETE: Final = Command(
     "[options] PATH",
-    """Deletes what is at a path: a secret, a role, a key.
+    """Deletes the data at a path, such as a secret, role or key.
 
     $ vault delete cubbyhole/notes""",
     _delete_path,
@@ -219,7 +219,7 @@ LIST: Final = Command(
         FORMAT,
         DETAILED._replace(section="Output Options", variable="DETAILED"),
         SNAPSHOT_ID,
-        Flag("after", "Begin after this key, where the path supports pages."),
+        Flag("after", "Start after this key, if the path supports pagination."),
         Flag("limit", "At most this many keys, where the path supports pages.", kind="int", default="-1"),
     ),
     arguments_min=1,

@@ -65,7 +65,7 @@ def _run_debug(context: Context) -> int:
     try:
         _poll_targets(client, records, intervals, duration)
     except KeyboardInterrupt:
-        context.streams.print_stderr("Interrupted: the bundle gets what there is.")
+        context.streams.print_stderr("Interrupted: writing the data collected so far to the bundle.")
     for name, answers in records.items():
         (folder / f"{name.replace('-', '_')}.json").write_text(json.dumps(answers, indent=2), encoding="utf-8")
         if answers and all("answer" not in answer for answer in answers):
@@ -82,7 +82,7 @@ def _run_debug(context: Context) -> int:
 def _warn_missing_targets(context: Context, refused: dict[str, str]) -> None:
     """Warn about the targets missing from the bundle, grouped by error."""
     if refused:
-        context.streams.print_stderr("WARNING! The bundle lacks what the server refused:\n")
+        context.streams.print_stderr("WARNING! The bundle is incomplete because these requests failed:\n")
     for reason in dict.fromkeys(refused.values()):
         names = ", ".join(name for name, given in refused.items() if given == reason)
         context.streams.print_stderr(wrap_text(f"* {names}: {reason}", 2))
@@ -169,17 +169,17 @@ def _pack_bundle(folder: Path, packed: Path) -> None:
 
 DEBUG: Final = Command(
     "[options]",
-    """Asks a server about itself every now and then, follows its log meanwhile, and writes all that to a bundle.
+    """Polls a server's status, captures its log, and writes the results to a bundle.
 
     $ vault debug -duration=10s -interval=2s""",
     _run_debug,
     flags=(
         Flag("compress", "Pack the bundle.", kind="bool", default="true"),
-        Flag("duration", "How long to ask.", kind="duration", default="2m"),
-        Flag("interval", "How often to ask.", kind="duration", default="30s"),
-        Flag("log-format", "How the log is written.", default="standard", choices=FORMATS),
+        Flag("duration", "How long to collect data.", kind="duration", default="2m"),
+        Flag("interval", "Polling interval.", kind="duration", default="30s"),
+        Flag("log-format", "Format of the captured log.", default="standard", choices=FORMATS),
         Flag("metrics-interval", "How often to collect metrics.", kind="duration", default="10s"),
         Flag("output", "Where the bundle goes."),
-        Flag("target", "What to ask about. May be repeated.", kind="strings", choices=TARGETS),
+        Flag("target", "Target to collect. May be repeated.", kind="strings", choices=TARGETS),
     ),
 )

@@ -48,21 +48,21 @@ def _print_findings(context: Context, found: list[Any]) -> None:
 
 DIAGNOSE: Final = Command(
     "-config=PATH",
-    """Reads a server's configuration and looks for what would keep the server from starting or from
-serving well: addresses, certificates, folders, limits, the seal. For each finding it names what to do.
+    """Reads a server's configuration and checks for problems that would prevent it from starting or
+serving well: addresses, certificates, directories, limits and the seal. Each finding has a remedy.
 Run it as the user of the server.
 
     $ vault operator diagnose -config=/etc/vault/vault.hcl
 
-Exit codes: 0 fine, 1 something that has to be corrected, 2 warnings only, 3 no configuration given.""",
+Exit codes: 0 no problems, 1 errors, 2 warnings only, 3 no configuration given.""",
     _run_diagnose,
     flags=(
         FORMAT,
-        Flag("config", "A configuration file or folder. May be repeated.", kind="strings", variable="CONFIG_PATH"),
-        Flag("debug", "Kept for old scripts: everything is shown.", kind="bool"),
+        Flag("config", "A configuration file or directory. May be repeated.", kind="strings", variable="CONFIG_PATH"),
+        Flag("debug", "Accepted for compatibility; all results are always shown.", kind="bool"),
         Flag(
             "skip",
-            "A check to leave out, by the name that is shown: machine, storage, seal and so on. May be repeated.",
+            "A check to skip, by its displayed name: machine, storage, seal and so on. May be repeated.",
             kind="strings",
         ),
     ),

@@ -184,18 +184,18 @@ def _select_optional_rows(status: Body) -> list[tuple[str, str]]:
 _OPTIONS: Final = (
     Flag("cancel", "Stop the generation in progress.", kind="bool"),
     Flag("decode", 'Decode this encoded token with -otp; "-" reads it from standard input.'),
-    Flag("dr-token", "Make a token for a disaster recovery secondary.", kind="bool", is_hidden=True),
-    Flag("generate-otp", "Make a one-time password for -init.", kind="bool"),
+    Flag("dr-token", "Generate a token for a disaster recovery secondary.", kind="bool", is_hidden=True),
+    Flag("generate-otp", "Generate a one-time password for -init.", kind="bool"),
     Flag("init", "Start a generation.", kind="bool"),
-    Flag("nonce", "The generation's nonce, which every key holder gives."),
+    Flag("nonce", "Nonce of the attempt, which every key holder must provide."),
     Flag("otp", "The one-time password that hides the token."),
     Flag("pgp-key", "A file with a public key to encrypt the token with, instead of -otp."),
-    Flag("recovery-token", "Make a token for recovery mode.", kind="bool"),
-    Flag("status", "Show how far the generation is.", kind="bool"),
+    Flag("recovery-token", "Generate a token for recovery mode.", kind="bool"),
+    Flag("status", "Show the progress of the attempt.", kind="bool"),
 )
 GENERATE_ROOT: Final = Command(
     "[options] [KEY]",
-    """Makes a root token once enough key holders have handed in their keys.
+    """Generates a root token once a threshold of key holders have submitted their keys.
 
     $ vault operator generate-root -init
     $ vault operator generate-root

@@ -142,7 +142,7 @@ def _print_init_status(context: Context) -> int:
 
 INIT: Final = Command(
     "[options]",
-    """Initializes a server: makes its keys, splits the unseal key into shares, and prints them once.
+    """Initializes a server: generates its keys, splits the unseal key into shares, and prints them once.
 With an auto-unseal seal the shares are recovery keys.
 
     $ vault operator init
@@ -157,8 +157,22 @@ With an auto-unseal seal the shares are recovery keys.
             placeholder="unsupported",
         ),
         Flag("consul-service", "It applies only to -consul-auto.", placeholder="ignored"),
-        Flag("key-shares", "How many unseal keys to make.", kind="int", default="5", aliases=("n",), section=_COMMON),
-        Flag("key-threshold", "How many of them unseal.", kind="int", default="3", aliases=("t",), section=_COMMON),
+        Flag(
+            "key-shares",
+            "Number of unseal key shares to generate.",
+            kind="int",
+            default="5",
+            aliases=("n",),
+            section=_COMMON,
+        ),
+        Flag(
+            "key-threshold",
+            "Number of shares required to unseal.",
+            kind="int",
+            default="3",
+            aliases=("t",),
+            section=_COMMON,
+        ),
         Flag(
             "pgp-keys",
             "Files with public keys to encrypt the unseal keys with, one for each share, with commas.",
@@ -169,8 +183,16 @@ With an auto-unseal seal the shares are recovery keys.
         Flag(
             "status", "Only report whether the server is initialized: exit code 0 or 2.", kind="bool", section=_COMMON
         ),
-        Flag("recovery-shares", "How many recovery keys to make.", kind="int", default="5", section=_RECOVERY),
-        Flag("recovery-threshold", "How many of them count.", kind="int", default="3", section=_RECOVERY),
+        Flag(
+            "recovery-shares", "Number of recovery key shares to generate.", kind="int", default="5", section=_RECOVERY
+        ),
+        Flag(
+            "recovery-threshold",
+            "Number of recovery shares required to authorize an operation.",
+            kind="int",
+            default="3",
+            section=_RECOVERY,
+        ),
         Flag(
             "recovery-pgp-keys",
             "Files with public keys to encrypt the recovery keys with.",
@@ -179,7 +201,7 @@ With an auto-unseal seal the shares are recovery keys.
         ),
         Flag(
             "stored-shares",
-            "Has no effect; kept for old scripts.",
+            "Has no effect; accepted for compatibility.",
             kind="int",
             default="1",
             section=_RECOVERY,

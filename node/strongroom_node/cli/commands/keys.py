@@ -57,7 +57,7 @@ KEY_STATUS: Final = Command(
 )
 ROTATE: Final = Command(
     "[options]",
-    "Makes a new key for everything written from now on. What is stored keeps its own; no one notices.",
+    ("Rotates the encryption key, without downtime. New writes use the new key; existing data stays readable."),
     _rotate_key,
     flags=(FORMAT,),
 )

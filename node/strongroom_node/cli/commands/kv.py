@@ -44,7 +44,7 @@ def report_missing_version(context: Context, kv: KVPath, version: int) -> int:
     """Report that a version does not exist and how to list the versions, and return exit code 2."""
     code = report_no_value(context, kv.build_v2_path("data"))
     listing = f"{context.program} kv metadata get {kv.v1_path}"
-    context.streams.print_stderr(f'Asked for was version {version}. Which there are: "{listing}"')
+    context.streams.print_stderr(f'Version {version} was requested. To list the versions: "{listing}"')
     return code
 
 
@@ -215,7 +215,7 @@ def _list_secrets(context: Context) -> int:
 
 GET: Final = Command(
     "[options] KEY",
-    """Reads a key's value, of its newest version unless told otherwise.
+    """Reads a key's value, by default its latest version.
 
     $ vault kv get -mount=secret app
     $ vault kv get -mount=secret -version=2 app""",
@@ -227,7 +227,7 @@ GET: Final = Command(
 )
 PUT: Final = Command(
     "[options] KEY [DATA]",
-    """Writes a key's value, as a new version where the engine keeps versions.
+    """Writes a key's value, as a new version if the engine is versioned.
 
     $ vault kv put -mount=secret app user=ann password=@password.txt
     $ cat app.json | vault kv put -mount=secret app -""",
@@ -236,7 +236,7 @@ PUT: Final = Command(
         *OUTPUT,
         Flag(
             "cas",
-            "Write only if this is the newest version; 0 for a key that must not exist yet.",
+            "Write only if this is the current version; 0 for a key that must not exist yet.",
             kind="int",
             default="-1",
             section=_SECTION,
@@ -257,7 +257,7 @@ PATCH: Final = Command(
     _patch_secret,
     flags=(
         *OUTPUT,
-        Flag("cas", "Write only if this is the newest version.", kind="int", section=_SECTION),
+        Flag("cas", "Write only if this is the current version.", kind="int", section=_SECTION),
         Flag(
             "method",
             '"patch" for an HTTP PATCH, "rw" to read, merge here and write. Without it, "patch" and then "rw".',
@@ -274,7 +274,7 @@ PATCH: Final = Command(
 )
 LIST: Final = Command(
     "[options] PATH",
-    """Lists the keys in a folder.
+    """Lists the keys under a prefix.
 
     $ vault kv list -mount=secret apps/""",
     _list_secrets,

@@ -18,8 +18,8 @@ _SECTION: Final = "Common Options"
 SETTINGS: Final = (
     Flag("cas-required", "Whether every write must carry the version it replaces.", kind="*bool", section=_SECTION),
     Flag("custom-metadata", "A key=value note about the key. May be repeated.", kind="key=value", section=_SECTION),
-    Flag("delete-version-after", "How long a version lives before it is deleted.", kind="duration", section=_SECTION),
-    Flag("max-versions", "How many versions to keep.", kind="int", section=_SECTION),
+    Flag("delete-version-after", "Time after which a version is deleted.", kind="duration", section=_SECTION),
+    Flag("max-versions", "Maximum number of versions to retain.", kind="int", section=_SECTION),
 )
 
 
@@ -112,7 +112,7 @@ GET: Final = Command(
 )
 PUT: Final = Command(
     "[options] KEY",
-    """Sets a key's limits and notes; makes an empty key where there is none.
+    """Sets a key's limits and custom metadata, creating an empty key if necessary.
 
     $ vault kv metadata put -mount=secret -max-versions=5 -custom-metadata=owner=ann app""",
     _put_metadata,

@@ -35,8 +35,8 @@ class KVPath(NamedTuple):
         """Raise UsageFailed on KV version 1, where an operation meant for one version would affect the only copy."""
         if self.version != 2:
             raise UsageFailed(
-                f"{self.mount}/ is a K/V engine of version 1, which keeps no versions: -{flag} means nothing there. "
-                "Nothing was done."
+                f"{self.mount}/ is a K/V engine of version 1, which is unversioned: -{flag} does not apply. "
+                "Nothing was changed."
             )
 
 

@@ -101,7 +101,7 @@ def _enable_versioning(context: Context) -> int:
 
 DELETE: Final = Command(
     "[options] PATH",
-    """Deletes the newest version of a key, or the versions given. "kv undelete" brings them back.
+    """Deletes the latest version of a key, or the specified versions. "kv undelete" restores them.
 
     $ vault kv delete -mount=secret app
     $ vault kv delete -mount=secret -versions=1,2 app""",

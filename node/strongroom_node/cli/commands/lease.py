@@ -59,7 +59,7 @@ def _revoke_lease(context: Context) -> int:
 
 LOOKUP: Final = Command(
     "[options] ID",
-    """Shows when a lease was made and when it ends.
+    """Shows when a lease was issued and when it expires.
 
     $ vault lease lookup database/creds/readonly/2f6a614c...""",
     _look_up_lease,
@@ -72,7 +72,7 @@ RENEW: Final = Command(
 
     $ vault lease renew -increment=1h database/creds/readonly/2f6a614c...""",
     _renew_lease,
-    flags=(FORMAT, Flag("increment", "The time to ask for, from now.", kind="duration", aliases=("i",))),
+    flags=(FORMAT, Flag("increment", "Requested TTL, counted from now.", kind="duration", aliases=("i",))),
     arguments_max=2,
 )
 REVOKE: Final = Command(
@@ -85,7 +85,7 @@ REVOKE: Final = Command(
     flags=(
         Flag(
             "force",
-            "Forget the leases even if the secrets cannot be revoked; needs -prefix.",
+            "Delete the leases even if the secrets cannot be revoked; needs -prefix.",
             kind="bool",
             aliases=("f",),
         ),

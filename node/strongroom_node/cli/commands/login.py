@@ -138,10 +138,10 @@ def _print_login(context: Context, secret: ResponseEnvelope, *, is_token_only: b
 
 LOGIN: Final = Command(
     "[options] [AUTH K=V...]",
-    """Authenticates to the server and keeps the token for later commands.
+    """Authenticates to the server and stores the token for later commands.
 
-Without -method the argument is a token; without an argument it is asked for, and
-not shown. Other methods take key=value arguments.
+Without -method the argument is a token; without an argument it is prompted for, and
+not echoed. Other methods take key=value arguments.
 
     $ vault login
     $ vault login -method=userpass username=ann
@@ -150,10 +150,10 @@ not shown. Other methods take key=value arguments.
     flags=(
         *OUTPUT,
         Flag("method", "The type of auth method, such as userpass.", default="token", choices=tuple(METHODS)),
-        Flag("no-print", "Do not show the token; still keep it.", kind="bool"),
-        Flag("no-store", "Do not keep the token; show it only.", kind="bool"),
+        Flag("no-print", "Store the token without printing it.", kind="bool"),
+        Flag("no-store", "Print the token without storing it.", kind="bool"),
         Flag("path", "Where the method is mounted, if not at its type's name."),
-        Flag("token-only", "Print the token and nothing else; do not keep it.", kind="bool"),
+        Flag("token-only", "Print only the token, and do not store it.", kind="bool"),
     ),
     arguments_max=MANY,
 )

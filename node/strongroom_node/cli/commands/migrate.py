@@ -16,7 +16,9 @@ def _run_migrate(context: Context) -> int:
     if not paths:
         raise CommandFailed("Must specify exactly one config path using -config", 1)
     if flags.get_string("start"):
-        raise CommandFailed("-start is not available: a copy is whole, or there is none. Run it without -start.", 1)
+        raise CommandFailed(
+            "-start is not supported: a migration is atomic and cannot be resumed. Run the command without -start.", 1
+        )
     if flags.get_bool("reset"):
         context.streams.print_line("There is no migration lock to reset.")
         return OK
@@ -34,7 +36,7 @@ def _run_migrate(context: Context) -> int:
 MIGRATE: Final = Command(
     "-config=PATH",
     """Copies everything from one storage to another: raft, file and postgresql, in every direction. Stop all
-servers first. What is stored stays encrypted, so the same unseal keys open it. The source is not
+servers first. The data stays encrypted, and the same unseal keys apply. The source is not
 changed; the destination must be empty.
 
     $ cat migrate.hcl
@@ -48,15 +50,15 @@ changed; the destination must be empty.
     cluster_addr = "https://10.0.0.1:8201"
     $ vault operator migrate -config=migrate.hcl
 
-Of a raft cluster take the folder of the node that was active last. To raft it makes a cluster of one,
-which other nodes join with empty folders.""",
+From raft, use the directory of the last active node. To raft, the result is a single-node cluster,
+which other nodes join with empty directories.""",
     _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
         Flag("log-level", "The command prints only its result.", placeholder="ignored"),
-        Flag("max-parallel", "Kept for old scripts: one copy runs.", default="10"),
-        Flag("reset", "Kept for old scripts: there is no lock to reset.", kind="bool"),
-        Flag("start", "Not available: a copy is whole, or there is none."),
+        Flag("max-parallel", "Accepted for compatibility; the copy is sequential.", default="10"),
+        Flag("reset", "Accepted for compatibility; there is no lock to reset.", kind="bool"),
+        Flag("start", "Not supported: a migration is atomic and cannot be resumed."),
     ),
     has_client=False,
 )

@@ -32,7 +32,7 @@ def _stream_log(context: Context) -> int:
     except DryRun:
         raise
     except ResponseInvalid as error:
-        raise CommandFailed(f"The log has ended: {error}") from error
+        raise CommandFailed(f"The log stream was interrupted: {error}") from error
     except ClientError as error:
         raise CommandFailed(f"Error starting monitor: {error}") from error
     return OK
@@ -43,7 +43,7 @@ MONITOR: Final = Command(
     "Prints the server's log as it is written, until interrupted.",
     _stream_log,
     flags=(
-        Flag("log-format", "How the log is written.", default="standard", choices=FORMATS),
+        Flag("log-format", "Format of the log.", default="standard", choices=FORMATS),
         Flag("log-level", "The least severe messages to show.", default="info", choices=LEVELS),
     ),
 )

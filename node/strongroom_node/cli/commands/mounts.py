@@ -43,7 +43,7 @@ def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
     return (
         *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _HEADER_LISTS),
         Flag("default-lease-ttl", f"The default life of the {noun}'s leases.", kind="duration"),
-        Flag("description", f"What the {noun} is for."),
+        Flag("description", f"Description of the {noun}."),
         Flag(
             "listing-visibility",
             "Whether the user interface lists the mount to anyone.",
@@ -64,9 +64,9 @@ def declare_enable_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that only `enable` has."""
     return (
         Flag("external-entropy-access", "Let the mount use an external source of entropy.", kind="bool"),
-        Flag("force-no-cache", "Never cache what the mount stores.", kind="bool"),
+        Flag("force-no-cache", "Disable caching of the mount's data.", kind="bool"),
         Flag("local", "Neither replicate the mount nor have replication remove it.", kind="bool"),
-        Flag("path", f"Where the {noun} is mounted; its type's name unless given."),
+        Flag("path", f"Mount path of the {noun}; defaults to its type."),
         Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".'),
         Flag("seal-wrap", "Wrap the mount's critical values with the seal.", kind="bool"),
     )

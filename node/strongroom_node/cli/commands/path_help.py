@@ -23,7 +23,7 @@ def _print_path_help(context: Context) -> int:
 
 PATH_HELP: Final = Command(
     "[options] PATH",
-    """Prints what the server says about a path.
+    """Prints the server's help for a path.
 
     $ vault path-help transit
     $ vault path-help auth/token/create""",

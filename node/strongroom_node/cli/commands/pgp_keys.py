@@ -19,7 +19,7 @@ def read_keys(flag: str, texts: Sequence[str]) -> list[str]:
 def read_key(flag: str, name: str) -> str:
     """Read one key file and return the key as base64. A leading "@" is allowed. Raises UsageFailed naming the flag."""
     if name.startswith("keybase:"):
-        raise UsageFailed(f'invalid value "{name}" for flag -{flag}: keybase is not supported; give a file')
+        raise UsageFailed(f'invalid value "{name}" for flag -{flag}: keybase is not supported; specify a file')
     path = name.removeprefix("@")
     try:
         with open(path, "rb") as file:  # noqa: PTH123  -- pathlib costs 5 ms
@@ -55,4 +55,4 @@ def _decode_armor(flag: str, name: str, content: bytes) -> bytes:
     try:
         return b64decode(b"".join(body), validate=True)
     except ValueError as error:
-        raise UsageFailed(f'invalid value "{name}" for flag -{flag}: the armor is damaged') from error
+        raise UsageFailed(f'invalid value "{name}" for flag -{flag}: the ASCII armor is corrupt') from error

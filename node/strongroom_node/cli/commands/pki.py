@@ -197,7 +197,7 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     child, above = mount.strip("/"), parent.strip("/").removesuffix("/json")
     _read_issuer(context, above)
     asked = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
-    made = context.call("Error making a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", asked).data()
+    made = context.call("Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", asked).data()
     wishes = {name: value for name, value in data.items() if name not in _CSR_ONLY}
     wishes |= {"csr": made["csr"], "format": "pem_bundle"}
     signed = context.call(f"Error signing with {parent}", "PUT", f"{above}/sign-intermediate", wishes).data()
@@ -240,7 +240,7 @@ LIST_INTERMEDIATES: Final = Command(
 )
 ISSUE: Final = Command(
     "[options] ISSUER MOUNT K=V...",
-    """Makes an intermediate in a mount, signed by an issuer of another.
+    """Creates an intermediate CA in a mount, signed by an issuer of another mount.
 
     $ vault pki issue root/issuer/default pki common_name="Example Issuing" ttl=8760h""",
     _issue_intermediate,
@@ -259,7 +259,7 @@ ISSUE: Final = Command(
 )
 REISSUE: Final = Command(
     "[options] ISSUER TEMPLATE MOUNT [K=V...]",
-    """Makes an intermediate like another issuer, with a new key.
+    """Creates an intermediate CA with a new key, using another issuer as the template.
 
     $ vault pki reissue root/issuer/default pki/issuer/default pki""",
     _reissue_intermediate,

@@ -69,7 +69,7 @@ def _check_expiry(
     left, day = ends - mount.now, f"{ends:%Y-%m-%d}"
     for status, limit in limits.items():
         if left < limit:
-            return HealthFinding(status, path, f"{what} ends on {day}: replace it in time")
+            return HealthFinding(status, path, f"{what} expires on {day}: replace it in time")
     return HealthFinding("ok", path, f"{what} is good until {day}")
 
 
@@ -119,17 +119,17 @@ def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
             and not (role.get("allow_any_name") and is_enabled("role_allows"))
         ):
             yield HealthFinding(
-                "informational", path, "The role allows localhost: set allow_localhost=false if nobody needs it"
+                "informational", path, "The role allows localhost: set allow_localhost=false unless clients need it"
             )
 
 
 def _check_auto_tidy(mount: PKIMount) -> Iterator[HealthFinding]:
     path = f"/{mount.path}/config/auto-tidy"
     if mount.read("config/auto-tidy").get("enabled"):
-        yield HealthFinding("ok", path, "What has ended is removed by itself")
+        yield HealthFinding("ok", path, "Auto-tidy removes expired certificates")
     else:
         yield HealthFinding(
-            "informational", path, "Nothing that has ended is removed: set enabled=true tidy_cert_store=true"
+            "informational", path, "Expired certificates are not removed: set enabled=true tidy_cert_store=true"
         )
 
 
@@ -187,7 +187,9 @@ def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
             if error.status != 403:
                 raise
             found[name] = [
-                HealthFinding("insufficient_permissions", f"/{mount.path}", "The token may not read what this needs")
+                HealthFinding(
+                    "insufficient_permissions", f"/{mount.path}", "The token lacks the permissions for this check"
+                )
             ]
     return found
 
@@ -224,11 +226,11 @@ def _run_health_check(context: Context) -> int:
 
 HEALTH_CHECK: Final = Command(
     "[options] MOUNT",
-    """Shows what of a certificate authority needs care.
+    """Checks a PKI mount for problems.
 
     $ vault pki health-check pki
 
-The exit code is that of the worst finding: 0 ok, 2 informational, 3 warning, 4 critical, 6 a token without rights.""",
+The exit code is that of the worst finding: 0 ok, 2 informational, 3 warning, 4 critical, 6 permission denied.""",
     _run_health_check,
     flags=(
         FORMAT,

@@ -81,7 +81,7 @@ def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
         if not isinstance(parameters.get("enabled", False), bool):
             raise ValueError(f"{check}.enabled must be true or false")  # noqa: TRY004  -- one error type for input
         if parameters.get("enabled") and check not in DEFAULTS:  # skipping it would report a false success
-            raise ValueError(f"the check {check} is not available; there are {', '.join(DEFAULTS)}")
+            raise ValueError(f"the check {check} is not available; available checks: {', '.join(DEFAULTS)}")
         for name, default in DEFAULTS.get(check, {}).items():
             try:
                 (config.get_period if isinstance(default, str) else config.get_number)(check, name)

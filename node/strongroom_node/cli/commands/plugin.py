@@ -149,7 +149,7 @@ REGISTER: Final = Command(
     _register_plugin,
     flags=(
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
-        Flag("command", "The program in the plugin folder; the name unless given."),
+        Flag("command", "Executable in the plugin directory; defaults to the plugin's name."),
         Flag("download", "Have the server download the plugin.", kind="bool"),
         Flag("oci_image", "The container image that runs the plugin."),
         Flag("runtime", "The plugin runtime for -oci_image."),
@@ -181,7 +181,7 @@ RELOAD: Final = Command(
 )
 RELOAD_STATUS: Final = Command(
     "RELOAD_ID",
-    "Shows how a reload of every node went.",
+    "Shows the status of a global plugin reload.",
     _show_reload_status,
     arguments_min=1,
     arguments_max=1,

@@ -125,7 +125,7 @@ WRITE: Final = Command(
 LIST: Final = Command("[options]", "Lists the names of the policies.", _list_policies, flags=(FORMAT,))
 DELETE: Final = Command(
     "[options] NAME",
-    """Deletes a policy. Tokens that name it lose what it allowed at once.
+    """Deletes a policy. Tokens that have it lose its permissions immediately.
 
     $ vault policy delete app""",
     _delete_policy,

@@ -17,12 +17,11 @@ CONFIGURATION: Final = "sys/storage/raft/configuration"
 
 
 NOT_TRUSTED: Final = (
-    "This node asks the leader itself, and does not trust its certificate; VAULT_CACERT is for this command alone. "
-    "Give the CA that signed the leader's: -leader-ca-cert=@ca.pem"
+    "This node connects to the leader itself and does not trust its certificate; VAULT_CACERT applies only "
+    "to this command. Pass the CA that signed the leader's certificate: -leader-ca-cert=@ca.pem"
 )
 CLUSTER_PORT: Final = (
-    "This looks like the port that nodes use among themselves, mostly 8201. Give the leader's API address, mostly with "
-    "port 8200."
+    "This looks like the cluster port, usually 8201. Pass the leader's API address, usually on port 8200."
 )
 
 
@@ -151,7 +150,7 @@ JOIN: Final = Command(
         Flag("leader-client-cert", 'A client certificate for the leader, or "@" and a file.'),
         Flag("leader-client-key", 'Its private key, or "@" and a file.'),
         Flag("non-voter", "Join without a vote.", kind="bool"),
-        Flag("retry", "Go on trying while the leader cannot be reached.", kind="bool"),
+        Flag("retry", "Keep retrying while the leader is unreachable.", kind="bool"),
     ),
     arguments_max=1,
 )
@@ -165,5 +164,5 @@ REMOVE_PEER: Final = Command(
     flags=(FORMAT, DR_TOKEN),
     arguments_max=MANY,
 )
-PROMOTE: Final = REMOVE_PEER._replace(help="Gives a permanent non-voter a vote.", run=_promote_peer)
-DEMOTE: Final = REMOVE_PEER._replace(help="Takes a server's vote for good.", run=_demote_peer)
+PROMOTE: Final = REMOVE_PEER._replace(help="Makes a permanent non-voter eligible to become a voter.", run=_promote_peer)
+DEMOTE: Final = REMOVE_PEER._replace(help="Makes a server a permanent non-voter.", run=_demote_peer)

@@ -28,8 +28,8 @@ NOT_BACKED_UP: Final = (
     "unseal keys in case of emergency. You can delete the stored keys later using the -backup-delete flag."
 )
 NO_SHARES: Final = (
-    "WARNING! The seal of this server opens it without unseal keys, so none are made: only the root key is replaced. "
-    "New recovery keys are made with -target=recovery."
+    "WARNING! This server uses auto-unseal, so no unseal keys are generated: only the root key is "
+    "replaced. To generate new recovery keys, use -target=recovery."
 )
 DONE: Final = (
     "Vault {kind} keys rekeyed to {shares} key shares and a key threshold of {threshold}. Please securely distribute "
@@ -217,7 +217,7 @@ def _coerce_strings(value: Any) -> list[str]:
 
 REKEY: Final = Command(
     "[options] [KEY]",
-    """Makes new unseal keys once enough holders have handed in the present ones.
+    """Generates new unseal keys once a threshold of the current ones has been submitted.
 
     $ vault operator rekey -init -key-shares=5 -key-threshold=3
     $ vault operator rekey""",
@@ -226,11 +226,20 @@ REKEY: Final = Command(
         FORMAT,
         Flag("cancel", "Stop the rekey in progress.", kind="bool", section=_COMMON),
         Flag("init", "Start a rekey.", kind="bool", section=_COMMON),
-        Flag("key-shares", "How many keys to make.", kind="int", default="5", aliases=("n",), section=_COMMON),
-        Flag("key-threshold", "How many of them count.", kind="int", default="3", aliases=("t",), section=_COMMON),
-        Flag("nonce", "The rekey's nonce, which every key holder gives.", section=_COMMON),
+        Flag(
+            "key-shares", "Number of key shares to generate.", kind="int", default="5", aliases=("n",), section=_COMMON
+        ),
+        Flag(
+            "key-threshold",
+            "Number of shares required to reconstruct the key.",
+            kind="int",
+            default="3",
+            aliases=("t",),
+            section=_COMMON,
+        ),
+        Flag("nonce", "Nonce of the rekey, which every key holder must provide.", section=_COMMON),
         Flag("pgp-keys", "Files with public keys to encrypt the keys with.", kind="strings", section=_COMMON),
-        Flag("status", "Show how far the rekey is.", kind="bool", section=_COMMON),
+        Flag("status", "Show the progress of the rekey.", kind="bool", section=_COMMON),
         Flag(
             "target",
             'Which keys: "barrier" or "recovery".',
@@ -238,9 +247,17 @@ REKEY: Final = Command(
             choices=("barrier", "recovery"),
             section=_COMMON,
         ),
-        Flag("verify", "Ask for proof of the new keys (with -init), or give it.", kind="bool", section=_COMMON),
         Flag(
-            "backup", "Keep an encrypted copy of the keys in the server; needs -pgp-keys.", kind="bool", section=_BACKUP
+            "verify",
+            "Require verification of the new keys (with -init), or submit a key for verification.",
+            kind="bool",
+            section=_COMMON,
+        ),
+        Flag(
+            "backup",
+            "Store an encrypted backup of the keys on the server; requires -pgp-keys.",
+            kind="bool",
+            section=_BACKUP,
         ),
         Flag("backup-delete", "Delete the copy.", kind="bool", section=_BACKUP),
         Flag("backup-retrieve", "Print the copy.", kind="bool", section=_BACKUP),

@@ -75,17 +75,17 @@ must be initialized once with "operator init".
     $ vault server -config=/etc/vault/vault.hcl
     $ vault server -dev -dev-root-token-id=root
 
-With -dev it keeps everything in memory, is unsealed, and is not safe for anything real.""",
+With -dev it keeps everything in memory, is unsealed, and must not be used in production.""",
     _run_server,
     flags=(
         Flag(
             "config",
-            "A configuration file, or a folder of .hcl and .json files. May be repeated.",
+            "A configuration file, or a directory of .hcl and .json files. May be repeated.",
             kind="strings",
             variable="CONFIG_PATH",
         ),
-        Flag("exit-on-core-shutdown", "End the process when the core stops, as it always does.", kind="bool"),
-        Flag("experiment", "An experiment to switch on; there are none.", kind="strings", variable="EXPERIMENTS"),
+        Flag("exit-on-core-shutdown", "Exit when the core shuts down, which is always the case.", kind="bool"),
+        Flag("experiment", "An experiment to enable; there are none.", kind="strings", variable="EXPERIMENTS"),
         Flag("log-file", "The file to log to."),
         Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
         Flag(
@@ -94,9 +94,9 @@ With -dev it keeps everything in memory, is unsealed, and is not safe for anythi
             variable="LOG_LEVEL",
             choices=("trace", "debug", "info", "warn", "error"),
         ),
-        Flag("log-rotate-bytes", "Begin a new log file after so many bytes.", kind="int"),
-        Flag("log-rotate-duration", "Begin a new log file after so long.", kind="duration"),
-        Flag("log-rotate-max-files", "How many old log files to keep.", kind="int"),
+        Flag("log-rotate-bytes", "Rotate the log file after this many bytes.", kind="int"),
+        Flag("log-rotate-duration", "Rotate the log file after this duration.", kind="duration"),
+        Flag("log-rotate-max-files", "Number of rotated log files to retain.", kind="int"),
         Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', placeholder="ignored"),
         Flag("recovery", "Start in recovery mode: only sys/raw, with a recovery token.", kind="bool"),
         Flag("dev", "Start a development server.", kind="bool", section=_DEV),
@@ -111,8 +111,8 @@ With -dev it keeps everything in memory, is unsealed, and is not safe for anythi
             variable="DEV_LISTEN_ADDRESS",
             section=_DEV,
         ),
-        Flag("dev-no-store-token", "Do not keep the root token for the next command.", kind="bool", section=_DEV),
-        Flag("dev-plugin-dir", "A folder of plugins.", section=_DEV, is_hidden=True),
+        Flag("dev-no-store-token", "Do not store the root token in the token helper.", kind="bool", section=_DEV),
+        Flag("dev-plugin-dir", "A directory of plugins.", section=_DEV, is_hidden=True),
         Flag("dev-root-token-id", "The root token.", variable="DEV_ROOT_TOKEN_ID", section=_DEV),
         Flag("dev-tls", "A development server with TLS and its own CA.", kind="bool", section=_DEV),
         Flag("dev-tls-cert-dir", "Where the CA and certificates are written.", section=_DEV),

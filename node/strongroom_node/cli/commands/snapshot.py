@@ -23,12 +23,12 @@ TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
 
 OTHER_KEYS: Final = (
-    "If it was made with other unseal keys than today's, every node is sealed now and opens with those of the snapshot "
-    'alone. On each node: "{program} operator unseal"'
+    "If the snapshot was taken under different unseal keys, every node is now sealed and accepts only the "
+    'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
 TOKENS: Final = (
-    'Tokens are those of the snapshot, too. Without one of them: "{program} login", or, with the keys of the snapshot, '
-    '"{program} operator generate-root -init"'
+    'Tokens were restored from the snapshot too. If you have none of them, run "{program} login" or, with '
+    'the snapshot\'s keys, "{program} operator generate-root -init"'
 )
 _META_LABELS: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
 
@@ -56,7 +56,7 @@ def _save_snapshot(context: Context) -> int:
         raise
     except CorruptArchive as error:
         raise CommandFailed(
-            f"Error taking the snapshot: what the server sent is no whole snapshot: {error}; it is left in {partial}"
+            f"Error taking the snapshot: the server sent an incomplete snapshot: {error}; it is left in {partial}"
         ) from error
     except (ClientError, OSError) as error:
         reason = f"open {path}: {(error.strerror or '').lower()}" if isinstance(error, OSError) else str(error)
@@ -126,7 +126,7 @@ def _restore_snapshot(context: Context) -> int:
     except ClientError as error:
         raise CommandFailed(f"Error installing the snapshot: {error}") from error
     known = "".join(f" {word} {meta[name]}" for name, word in _META_LABELS.items() if meta.get(name))
-    context.streams.print_stderr(f"Success! The snapshot{known} has taken the place of everything in storage.")
+    context.streams.print_stderr(f"Success! The snapshot{known} has replaced all data in storage.")
     if context.flags.get_bool("force"):
         context.streams.print_stderr(wrap_text(OTHER_KEYS.format(program=context.program), 0))
     context.streams.print_stderr(wrap_text(TOKENS.format(program=context.program), 0))
@@ -203,7 +203,7 @@ def _format_key_counts(keys: dict[str, Any]) -> Any:
 
 SAVE: Final = Command(
     "[options] FILE",
-    """Saves everything in storage, encrypted as it is there, to a file. The file is checked before it gets its name.
+    """Saves all data to a file, encrypted as it is stored. The file is verified before it gets its final name.
 
     $ vault operator raft snapshot save backup.snap""",
     _save_snapshot,
@@ -219,14 +219,16 @@ RESTORE: Final = Command(
     _restore_snapshot,
     flags=(
         FORMAT,
-        Flag("force", "Even if it was made with other unseal keys.", kind="bool", aliases=("f",)),
+        Flag(
+            "force", "Restore even if the snapshot was taken under different unseal keys.", kind="bool", aliases=("f",)
+        ),
     ),
     arguments_max=MANY,
     completes="files",
 )
 INSPECT: Final = Command(
     "[options] FILE",
-    """Checks the file of a snapshot and shows what it holds. Needs no server.
+    """Verifies a snapshot file and summarizes its contents. Needs no server.
 
     $ vault operator raft snapshot inspect backup.snap""",
     _inspect_snapshot,

@@ -68,7 +68,7 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
             context.flags.get_string("strict-host-key-checking"),
         )
         if authority := context.flags.get_string("host-key-mount-point").strip("/"):
-            answer = context.call("Error reading the host authority", "GET", f"{authority}/config/ca")
+            answer = context.call("Error reading the host CA", "GET", f"{authority}/config/ca")
             names = context.flags.get_string("host-key-hostnames")
             known = _write_file(folder, "known_hosts", f"@cert-authority {names} {_get_field(answer, 'public_key')}")
             strict = "yes"
@@ -99,7 +99,9 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     address = _resolve_host(host)
     role = context.flags.get_string("role") or _look_up_role(context, address)
     body = {"username": user, "ip": address}
-    reply = context.call("Error making a password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body)
+    reply = context.call(
+        "Error generating a one-time password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body
+    )
     if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
     password = _get_field(reply, "key")
@@ -112,7 +114,7 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     helper = shutil.which("sshpass", path=context.environment.get("PATH"))
     if helper is None:
         context.streams.print_stderr(
-            "Type this password when ssh asks for it; sshpass, if it were installed, would type it."
+            "Enter this password at the ssh prompt, or install sshpass to have it entered for you."
         )
         context.streams.print_stderr(password)
         return _run_program(words)
@@ -181,8 +183,8 @@ def _get_field(reply: Response, name: str) -> str:
 
 SSH: Final = Command(
     "[options] USERNAME@HOST [SSH OPTIONS...]",
-    """Opens an SSH session with credentials that are made for it: has a key of yours signed
-(-mode=ca), or gets a one-time password (-mode=otp). Everything behind the host is for ssh.
+    """Opens an SSH session with short-lived credentials: gets your public key signed
+(-mode=ca), or gets a one-time password (-mode=otp). Arguments after the host go to ssh.
 
     $ vault ssh -mode=ca -role=ops ubuntu@web-1
     $ vault ssh -mode=otp -role=otp ubuntu@10.0.0.5 -p 2222""",
@@ -190,23 +192,23 @@ SSH: Final = Command(
     flags=(
         *OUTPUT,
         Flag("mode", 'The kind of the role: "ca" or "otp".'),
-        Flag("role", "The role to ask for credentials."),
+        Flag("role", "The role to request credentials from."),
         Flag("mount-point", "Where the engine is.", default="ssh/"),
         Flag("no-exec", "Print the credentials, and start nothing.", kind="bool"),
         Flag("ssh-executable", "The program to start.", default="ssh"),
         Flag("strict-host-key-checking", "As ssh has it.", variable="SSH_STRICT_HOST_KEY_CHECKING"),
         Flag("user-known-hosts-file", "As ssh has it.", variable="SSH_USER_KNOWN_HOSTS_FILE"),
-        Flag("public-key-path", "The key to sign; the first that there is in ~/.ssh if not given."),
-        Flag("private-key-path", "Its private half; the same path without .pub if not given."),
+        Flag("public-key-path", "The public key to sign; defaults to the first one in ~/.ssh."),
+        Flag("private-key-path", "The private key; defaults to the public key's path without .pub."),
         Flag("valid-principals", "Names in the certificate, in place of the user's."),
         Flag(
             "host-key-mount-point",
-            "The engine whose authority signed the hosts' keys. Only such hosts are trusted then.",
+            "The mount whose CA signs host keys. If set, only hosts with such a certificate are trusted.",
             variable="SSH_HOST_KEY_MOUNT_POINT",
         ),
         Flag(
             "host-key-hostnames",
-            "The hosts for which that authority counts.",
+            "The hosts for which that CA is trusted.",
             default="*",
             variable="SSH_HOST_KEY_HOSTNAMES",
         ),

@@ -100,7 +100,7 @@ def _show_capabilities(context: Context) -> int:
 
 LOOKUP: Final = Command(
     "[options] [TOKEN | ACCESSOR]",
-    """Shows what the server knows about a token; about the one in use without an argument.
+    """Shows a token's properties. Without an argument, it looks up the current token.
 
     $ vault token lookup
     $ vault token lookup -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
@@ -117,14 +117,14 @@ RENEW: Final = Command(
     flags=(
         FORMAT,
         ACCESSOR,
-        Flag("increment", "The time to ask for, from now.", kind="duration", aliases=("i",)),
+        Flag("increment", "Requested TTL, counted from now.", kind="duration", aliases=("i",)),
         Flag("fail-if-not-fulfilled", "Exit with 1 if the new TTL is shorter than -increment.", kind="bool"),
     ),
     arguments_max=1,
 )
 REVOKE: Final = Command(
     "[options] [TOKEN | ACCESSOR]",
-    """Revokes a token, and all that was made with it unless -mode=orphan is given.
+    """Revokes a token, and its child tokens and leases unless -mode=orphan is given.
 
     $ vault token revoke -self
     $ vault token revoke -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
@@ -133,7 +133,7 @@ REVOKE: Final = Command(
         ACCESSOR,
         Flag(
             "mode",
-            '"orphan" leaves the token\'s children alone; "path" revokes every token made below a path.',
+            '"orphan" leaves the token\'s children alone; "path" revokes every token created below a path.',
             choices=("orphan", "path"),
         ),
         Flag("self", "Revoke the token in use.", kind="bool"),
@@ -142,7 +142,7 @@ REVOKE: Final = Command(
 )
 CAPABILITIES: Final = Command(
     "[options] [TOKEN | ACCESSOR] PATH",
-    """Shows what a token may do on a path; the token in use without a TOKEN.
+    """Shows a token's capabilities on a path. TOKEN defaults to the current token.
 
     $ vault token capabilities secret/data/app""",
     _show_capabilities,

@@ -38,7 +38,7 @@ def _create_token(context: Context) -> int:
 
 CREATE: Final = Command(
     "[options]",
-    """Creates a token, a child of the one in use with its policies unless told otherwise.
+    """Creates a token. By default, it is a child of the current token and has its policies.
 
     $ vault token create -policy=app -ttl=1h
     $ vault token create -role=ci""",
@@ -48,16 +48,20 @@ CREATE: Final = Command(
         Flag("display-name", "A name that shows in logs and lookups."),
         Flag("entity-alias", "The entity alias to tie the token to; needs -role."),
         Flag("explicit-max-ttl", "The longest life, however often it is renewed.", kind="duration"),
-        Flag("id", "The token itself; needs the right to choose it."),
+        Flag("id", "A custom token value; requires a root or sudo token."),
         Flag("metadata", "A key=value note about the token. May be repeated.", kind="key=value"),
         Flag("no-default-policy", 'Leave the "default" policy out.', kind="bool"),
-        Flag("orphan", "Without a parent, so that nobody's end is its own.", kind="bool"),
-        Flag("period", "A period: each renewal gives this long, without end.", kind="duration"),
+        Flag(
+            "orphan",
+            "Create the token without a parent, so that it is not revoked with the current token.",
+            kind="bool",
+        ),
+        Flag("period", "Create a periodic token: each renewal sets this TTL, indefinitely.", kind="duration"),
         Flag("policy", "A policy of the token. May be repeated.", kind="strings"),
         Flag("renewable", "Whether it can be renewed.", kind="bool", default="true"),
         Flag("role", "The token role to create it against."),
-        Flag("ttl", "How long it lives.", kind="duration", aliases=("lease",)),
+        Flag("ttl", "Initial TTL of the token.", kind="duration", aliases=("lease",)),
         Flag("type", '"service" or "batch".', default="service", choices=("service", "batch")),
-        Flag("use-limit", "How often it can be used; no limit unless given.", kind="int"),
+        Flag("use-limit", "Maximum number of uses; unlimited by default.", kind="int"),
     ),
 )

@@ -68,7 +68,7 @@ def _wrap_key(key: bytes, wrapping_key: str) -> str:
 
 IMPORT: Final = Command(
     "PATH KEY [OPTIONS K=V...]",
-    """Makes a transit key of key material that you have: base64 of the bytes of an AES, ChaCha20 or
+    """Imports your own key material as a transit key: base64 of the bytes of an AES, ChaCha20 or
 HMAC key, or of a PKCS#8 key in DER. KEY is that text, @FILE, or "-" for standard input. The
 options are those of the API, such as the type.
 

@@ -20,18 +20,20 @@ should run the unseal command from a terminal for maximum security. If this
 is not an option, pass "-" as the argument to read the unseal key from stdin.
 The raw error was:  {error}"""
 
-DUPLICATE_SHARE: Final = "This share was given already, and counts once: the progress is still {progress}/{threshold}."
+DUPLICATE_SHARE: Final = (
+    "This share was already submitted and counts only once: the progress is still {progress}/{threshold}."
+)
 NOT_INVITED: Final = (
-    "If this node is to join an existing cluster, do not initialize it: it waits to be invited, and its log says why "
-    "it is not yet."
+    "If this node should join an existing cluster, do not initialize it: it is waiting to join, and its "
+    "log shows why it has not joined yet."
 )
 JOINS: Final = (
-    "These shares are enough, and this node joins its cluster now. It unseals itself when it has the cluster's data. "
-    "If that never comes, the log of the active node says why."
+    "The threshold is reached, and this node is joining its cluster. It unseals once it has received the "
+    "cluster's data. If it does not, check the active node's log."
 )
 DROPPED: Final = (
-    "These shares do not belong together: one was mistyped, or is of another cluster or of a time before or after new "
-    "ones were made. All shares of this round are dropped, so begin again with the first."
+    "These shares do not combine to the key: one was mistyped, belongs to another cluster, or is from "
+    "before or after a rekey. All submitted shares were discarded, so start again with the first."
 )
 
 
@@ -128,7 +130,7 @@ def _strip_port(address: str) -> str:
 
 UNSEAL: Final = Command(
     "[options] [KEY]",
-    """Hands in one unseal key. It is asked for, and not shown, unless it is an argument,
+    """Submits one unseal key. It is prompted for without echo, unless it is an argument,
 where the shell's history and the process list can see it. "-" reads it from standard
 input.
 
@@ -136,12 +138,12 @@ input.
     _unseal_server,
     flags=(
         FORMAT,
-        Flag("migrate", "The keys are those of the seal the server moves away from.", kind="bool"),
-        Flag("reset", "Forget the keys handed in so far.", kind="bool"),
+        Flag("migrate", "The keys belong to the seal that the server is migrating from.", kind="bool"),
+        Flag("reset", "Discard the keys submitted so far.", kind="bool"),
     ),
     arguments_max=1,
 )
 SEAL: Final = Command(
-    "[options]", "Seals the server: it forgets its keys and answers no one until unsealed.", _seal_server
+    "[options]", "Seals the server: it discards its keys and rejects requests until it is unsealed.", _seal_server
 )
-STEP_DOWN: Final = Command("[options]", "Makes the active node stand back, so that another takes over.", _step_down)
+STEP_DOWN: Final = Command("[options]", "Makes the active node step down, so that a standby takes over.", _step_down)

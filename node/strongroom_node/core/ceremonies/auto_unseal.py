@@ -83,7 +83,7 @@ class AutoUnsealer:
         except (UnwrapFailed, RequestError) as error:
             raise UnwrapFailed(f'seal "{self._custody.seal.kind}" does not open this store: {error}') from error
         except TimeoutError:
-            self._record_failure(SealUnavailable("no answer yet"), _RETRY_SECONDS_FIRST)
+            self._record_failure(SealUnavailable("no response yet"), _RETRY_SECONDS_FIRST)
         except (SealUnavailable, SealRefused) as error:
             self._record_failure(error, _RETRY_SECONDS_FIRST)
         else:

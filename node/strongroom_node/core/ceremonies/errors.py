@@ -22,9 +22,9 @@ def translate_errors(prefix: str = "") -> Iterator[None]:
     try:
         yield
     except SealUnavailable as error:
-        raise Unavailable(f"the seal cannot be reached: {error}") from error
+        raise Unavailable(f"the seal is unreachable: {error}") from error
     except SealRefused as error:
-        raise Unavailable(f"the seal refuses: {error}") from error
+        raise Unavailable(f"the seal rejected the request: {error}") from error
     except SealConfigInvalid as error:
         raise Internal(str(error)) from error
     except SealError as error:

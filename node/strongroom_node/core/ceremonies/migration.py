@@ -53,7 +53,7 @@ class SealMigration:
         Raises Unavailable or BadRequest, in which case nothing has changed.
         """
         custody = self._custody
-        with translate_errors("the new seal cannot keep the keys: "):
+        with translate_errors("the new seal failed to wrap the keys: "):
             records = await custody.build_seal_records(custody.seal, root_key, held_key)
         self._records, self._replaces = records, custody.barrier.get_plain(ROOT_KEY_PATH)
 

@@ -303,7 +303,7 @@ def require_replaceable(under_way: RekeyProgress | RootGeneration | None, name: 
 def require_cancel_permission(under_way: RekeyProgress | RootGeneration | None, *, is_entitled: bool) -> None:
     """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
     if under_way is not None and under_way.is_guarded and not is_entitled:
-        raise PermissionDenied("this was begun with a token, and takes a token to be ended")
+        raise PermissionDenied("this operation was started with a token, so canceling it requires a token")
 
 
 def _reset_verification_nonce(progress: RekeyProgress) -> None:

@@ -121,7 +121,7 @@ class RootKeyStore:
         if self._select_active_seal() is None:
             stored = self._read_seal_type()
             raise SealConfigInvalid(
-                f'this store is sealed with "{stored}" and the configuration says "{self.seal.kind}":'
+                f'this store is sealed with "{stored}" but the configured seal is "{self.seal.kind}":'
                 f' to migrate, keep the stanza seal "{stored}" and add disabled = "true" to it'
             )
 
@@ -216,7 +216,7 @@ class RootKeyStore:
         """
         config, wrapped = (find(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
         if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped)):
-            raise BadRequest("the snapshot does not say how it is opened: nobody could unseal what it would restore")
+            raise BadRequest("the snapshot has no valid seal configuration, so the restored data could not be unsealed")
         kind = _decode_config(config).get("type") if config is not None else None
         if kind != self.seal.kind:
             raise BadRequest(
@@ -227,9 +227,9 @@ class RootKeyStore:
             try:
                 await _unwrap_key(wrapped[BODY_OFFSET:], _ROOT, self.seal)
             except UnwrapFailed as error:
-                raise BadRequest(f"this node's seal does not open what the snapshot would restore: {error}") from error
+                raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
             except SealUnavailable as error:
-                raise Unavailable(f"the seal does not answer, nothing has changed: {error}") from error
+                raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
 
     async def authenticate(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
@@ -382,5 +382,5 @@ async def _wrap_verified(seal: Seal, payload: bytes) -> bytes:
     blob = await seal.wrap(payload)
     with await seal.unwrap(blob) as opened:
         if not hmac.compare_digest(opened.reveal(), payload):
-            raise UnwrapFailed("the seal does not give back what it was given")
+            raise UnwrapFailed("the seal's decryption did not return the original plaintext")
     return blob

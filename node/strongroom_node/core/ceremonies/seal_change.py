@@ -161,7 +161,7 @@ class SealChange:
         with translate_errors():
             # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
             if self._read_wrapped_keys() != replaced or not barrier.keys.is_root_key(root_key):
-                raise Unavailable("the stored keys were replaced meanwhile, and the seal was not changed")
+                raise Unavailable("the stored keys were replaced concurrently, so the seal was not changed")
             await barrier.put_plain(records)
         log.info("seal changed", before=custody.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
         self.reset()
@@ -193,7 +193,7 @@ class SealChange:
 
     def _require_staged(self, attempt: _Attempt) -> None:
         if self._staged.seal is not attempt.seal:
-            raise BadRequest("the configuration was reloaded meanwhile: start the seal change again")
+            raise BadRequest("the configuration was reloaded during the seal change: start the seal change again")
 
     def _read_wrapped_keys(self) -> list[bytes | None]:
         return [self._custody.barrier.get_plain(path) for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)]

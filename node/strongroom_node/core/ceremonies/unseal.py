@@ -104,7 +104,7 @@ class ShareUnsealer:
             return None
         if newcomer.seal_kind != custody.seal.kind:
             raise BadRequest(
-                f'the cluster is sealed with "{newcomer.seal_kind}" and this node\'s configuration says'
+                f'the cluster is sealed with "{newcomer.seal_kind}" but this node\'s configured seal is'
                 f' "{custody.seal.kind}"'
             )
         self._newcomer = newcomer

@@ -108,7 +108,7 @@ class PostgresqlBackend:
         await self._wait_until(lambda: self.log.is_active)
         if not self.log.is_active or self.store.barrier.keyring.is_initialized:
             await self._release_leadership()
-            raise BadRequest("another node is being initialized, or was: look at its status")
+            raise BadRequest("another node is being initialized or is already initialized; check its status")
         self._founding = asyncio.get_running_loop().call_later(BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap)
 
     def _abandon_bootstrap(self) -> None:
@@ -136,7 +136,7 @@ class PostgresqlBackend:
         try:
             self._certificate.renew()
         except OSError as error:
-            raise Unavailable(f"the cluster address cannot be bound: {error.strerror}") from error
+            raise Unavailable(f"failed to bind the cluster address: {error.strerror}") from error
         self._compete_for_leadership()
         await self._wait_until(lambda: self.log.leader is not None)
 

@@ -173,7 +173,7 @@ class Acceptor:
             await _wait_until_readable(loop, client)
             data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
             if len(data) <= seen:
-                raise ProxyHeaderInvalid("the connection ended")
+                raise ProxyHeaderInvalid("the connection was closed")
             seen = len(data)
             try:
                 found = parse_proxy_header(data)

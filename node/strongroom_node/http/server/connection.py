@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
 
 _CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
-_BODY_TRUNCATED: Final = "the request ended before its body did"
+_BODY_TRUNCATED: Final = "the request body is truncated"
 _TOO_LATE: Final = "the request did not arrive in time"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
@@ -105,7 +105,7 @@ class HTTPConnection(asyncio.Protocol):
         if self._task is None:
             self._release_body()
         if self._upload is not None:
-            self._upload.fail(WireError(400, "the connection ended before the request did"))
+            self._upload.fail(WireError(400, "the connection was closed before the request was complete"))
         if self.stalled is not None:
             self.stalled.set()
         self._release_waiting_work()

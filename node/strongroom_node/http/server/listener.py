@@ -217,7 +217,7 @@ class Listener:
         total = self.body_bytes + after - before
         most = self.settings.request_bytes_max
         if after > max(before, _SMALL_BODY_BYTES) and total > max(BODIES_BYTES_MAX, most) and most > 0:
-            raise WireError(503, "too many large requests are arriving; nothing was done")
+            raise WireError(503, "too many large requests are in flight; the request was not executed")
         self.body_bytes = total
         return after
 

@@ -121,7 +121,7 @@ def _remove_stale(path: Path) -> None:
             return
         except BlockingIOError:
             pass
-    raise OSError(errno.EADDRINUSE, "another server answers at this socket", str(path))
+    raise OSError(errno.EADDRINUSE, "another server is listening on this socket", str(path))
 
 
 def _resolve_uid(name: str) -> int:
@@ -131,7 +131,7 @@ def _resolve_uid(name: str) -> int:
     try:
         return pwd.getpwnam(name).pw_uid
     except KeyError:
-        raise OSError(errno.EINVAL, f"there is no user {name}") from None
+        raise OSError(errno.EINVAL, f"unknown user {name}") from None
 
 
 def _resolve_gid(name: str) -> int:
@@ -141,4 +141,4 @@ def _resolve_gid(name: str) -> int:
     try:
         return grp.getgrnam(name).gr_gid
     except KeyError:
-        raise OSError(errno.EINVAL, f"there is no group {name}") from None
+        raise OSError(errno.EINVAL, f"unknown group {name}") from None

@@ -99,7 +99,7 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     `context` must come from `create_tls_context`. Raises TLSInvalid without changing anything.
     """
     if not isinstance(context, ServerContext):
-        raise TypeError("only a context of make_context can take up other certificates")
+        raise TypeError("only a context from create_tls_context can reload certificates")
     fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _configure_context(fresh, settings)
     context.current = fresh

@@ -280,6 +280,6 @@ def _build_head(verb: bytes, seen: _HeadCallbacks, version: str, headers_max: in
     head.knows_chunks = is_11
     if (expectation := headers.get("Expect")) is not None and is_11:
         if expectation.lower() != "100-continue":
-            raise WireError(417, "this expectation cannot be met")
+            raise WireError(417, "unsupported Expect header")
         head.expects_continue = True
     return head

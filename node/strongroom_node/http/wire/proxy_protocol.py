@@ -40,7 +40,7 @@ def _read_v1(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     end = data.find(b"\r\n", 0, _V1_BYTES_MAX)
     if end < 0:
         if len(data) >= _V1_BYTES_MAX:
-            raise ProxyHeaderInvalid("the header has no end")
+            raise ProxyHeaderInvalid("the header is not terminated")
         return None
     fields = data[:end].split(b" ")
     if len(fields) >= 2 and fields[1] == b"UNKNOWN":

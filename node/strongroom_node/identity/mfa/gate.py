@@ -93,7 +93,7 @@ class MFAValidator:
             except FactorRejected as refusal:
                 reasons.append(str(refusal))
             except WebFailed as failure:
-                reasons.append(f"the MFA method cannot be asked: {failure}")
+                reasons.append(f"the request to the MFA service failed: {failure}")
             else:
                 return method.id
         if not reasons:

@@ -143,7 +143,7 @@ def test_standard_output(folder, monkeypatch, path):
     made.write(lines(1, 2))
     assert os.read(reader, 1 << 16).splitlines() == lines(1, 2)
     many = lines(*range(1, 1000))
-    with pytest.raises(SinkFailed, match="nobody reads"):
+    with pytest.raises(SinkFailed, match="not being read"):
         made.write(many)
     received, is_done = b"", False
     while not is_done:

@@ -124,7 +124,7 @@ async def test_a_seal_that_does_not_answer_does_not_hold_the_start(sealed, servi
     service.decrypt = hang
     waits = Waits(sealed)
     await sealed.keeper.start(waits)
-    assert (await sealed.status())["seal_unavailable"] == {"reason": "no answer yet", "retry_seconds": 1}
+    assert (await sealed.status())["seal_unavailable"] == {"reason": "no response yet", "retry_seconds": 1}
     service.decrypt = decrypt
     waits.end()
     await until(lambda: not sealed.keeper.is_sealed)

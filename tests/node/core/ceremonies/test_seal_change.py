@@ -193,7 +193,7 @@ async def test_nothing_changes_if_the_new_seal_fails_a_round_trip(node, old_kms,
 async def test_a_root_key_that_is_replaced_meanwhile_is_not_overwritten(node):
     before = read_records(node)
     new_kms = InterruptedKMS(4, lambda: node.store.barrier.keyring.rekey(b"r" * 32))
-    with pytest.raises(Unavailable, match="replaced meanwhile"):
+    with pytest.raises(Unavailable, match="replaced concurrently"):
         await change_seal(node, new_kms.seal())
     assert read_records(node) == before
 
@@ -308,5 +308,5 @@ async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms)
     records = await custody.build_recovery_records(custody.seal, b"n" * 32, custody.read_share_plan(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = GONE
-    with pytest.raises(Unavailable, match="the seal cannot be reached"):
+    with pytest.raises(Unavailable, match="the seal is unreachable"):
         await change_seal(node, NEW_SEALS["static"]())

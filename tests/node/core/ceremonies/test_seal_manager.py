@@ -276,7 +276,7 @@ async def test_a_service_that_wraps_and_does_not_unwrap_gets_no_keys():
         raise SealRefused("kms:Decrypt is not allowed")
 
     decrypt, service.decrypt = service.decrypt, refuse
-    with pytest.raises(Unavailable, match="the seal refuses: kms:Decrypt is not allowed"):
+    with pytest.raises(Unavailable, match="the seal rejected the request: kms:Decrypt is not allowed"):
         await harness.ask("PUT", "init", {})
     assert not harness.keeper.is_initialized
     service.decrypt = decrypt
@@ -293,11 +293,11 @@ async def test_ceremonies_tell_that_the_seal_is_away():
     service.failure = SealUnavailable("connection refused")
     for path in ("rekey", "rekey-recovery-key"):
         nonce = (await harness.ask("PUT", f"{path}/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
-        with pytest.raises(Unavailable, match="the seal cannot be reached: connection refused"):
+        with pytest.raises(Unavailable, match="the seal is unreachable: connection refused"):
             await harness.ask("PUT", f"{path}/update", {"key": keys[0], "nonce": nonce})
     await harness.write(b"an open node does not need it")
     await harness.keeper.seal()
-    with pytest.raises(Unavailable, match="the seal cannot be reached"):
+    with pytest.raises(Unavailable, match="the seal is unreachable"):
         await harness.unseal(*keys)
     service.failure = None
     assert (await harness.unseal(*keys))["sealed"] is False

@@ -100,7 +100,7 @@ async def test_a_node_that_gets_no_keys_for_a_while_gives_no_lease_up(node, aws,
     refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
     assert isinstance(refusal, SystemUnreachable)
     reason = "AWS' SDK gets no keys for this node: CredentialRetrievalError"
-    assert refusal.messages == (f'aws "aws/" cannot be reached ({reason})',)
+    assert refusal.messages == (f'aws "aws/" is unreachable ({reason})',)
     await node.ask("update", "aws/config/root", **KEYS)
     await node.ask("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
 
@@ -109,10 +109,8 @@ async def test_an_outage_is_answered_at_once_until_it_is_over(node, aws, monkeyp
     await node.ask("update", "aws/roles/user", credential_type="iam_user")
     monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{free_port()}")
     refusal = await node.refusal("read", "aws/creds/user")
-    assert refusal.messages == (
-        'aws "aws/" cannot be reached (AWS is unreachable: cannot connect: connection refused)',
-    )
-    assert "next try in" in (await node.refusal("read", "aws/creds/user")).messages[0]
+    assert refusal.messages == ('aws "aws/" is unreachable (AWS is unreachable: cannot connect: connection refused)',)
+    assert "next retry in" in (await node.refusal("read", "aws/creds/user")).messages[0]
     monkeypatch.setenv("AWS_ENDPOINT_URL", aws.address)
     await node.ask("update", "aws/config/root", **KEYS)  # somebody mended it, so the next request tries
     made = await node.ask("read", "aws/creds/user")

@@ -40,8 +40,8 @@ async def test_a_database_that_is_down_is_named_at_once(node, relay, ask):
     await relay.close()
     first = await node.refusal("read", "database/creds/readonly")
     assert isinstance(first, SystemUnreachable)
-    assert str(first) == 'database "pg" cannot be reached (connection refused)'
-    assert "next try in 1 s" in str(await node.refusal("read", "database/creds/readonly"))
+    assert str(first) == 'database "pg" is unreachable (connection refused)'
+    assert "next retry in 1 s" in str(await node.refusal("read", "database/creds/readonly"))
     assert len(await leases(node)) == 1
     await relay.open()
     node.time += 2

@@ -58,7 +58,7 @@ async def test_a_successors_socket_stays(tmp_path):
 @pytest.mark.parametrize("more", [{"socket_user": "nobody-of-that-name"}, {"socket_group": "no-such-group"}])
 async def test_unix_socket_that_cannot_be(tmp_path, more):
     path = tmp_path / "s"
-    with pytest.raises(OSError, match="there is no"):
+    with pytest.raises(OSError, match="unknown"):
         await listener_over(path=path, **more).start()
     assert not path.exists()
     path.write_text("mine")

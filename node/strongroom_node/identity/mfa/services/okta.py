@@ -27,7 +27,7 @@ async def confirm(outside: ServiceEnvironment, settings: OktaSettings, caller: S
     factors = await _call_api(outside, settings, "GET", f"users/{user}/factors")
     factor = next((_quote_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
     if not factor:
-        raise FactorRejected("this user has no device that Okta could ask")
+        raise FactorRejected("this user has no device enrolled for Okta Verify push")
     verifying = f"users/{user}/factors/{factor}"
     answer = await _call_api(outside, settings, "POST", f"{verifying}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.

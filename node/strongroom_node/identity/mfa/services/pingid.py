@@ -65,4 +65,4 @@ def verify_response(settings: PingIDSettings, body: bytes) -> Any:
         opened = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
         return json.loads(opened.payload)
     except (JoseError, ValueError):
-        raise WebFailed("the answer is not signed by the service") from None
+        raise WebFailed("the response is not signed by the service") from None

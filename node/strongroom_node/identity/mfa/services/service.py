@@ -71,5 +71,5 @@ def get_nested(value: Any, *names: str) -> Any:
 def require_success(answer: WebResponse) -> Any:
     """Return the JSON body of a 2xx response. Raise WebFailed for any other response."""
     if not 200 <= answer.status < 300:
-        raise WebFailed(f"the service answered with status {answer.status}")
+        raise WebFailed(f"the service responded with status {answer.status}")
     return answer.json()
