@@ -162,8 +162,8 @@ async def test_audited_headers_are_shown_or_hashed(audited):
     )
     headers = keeper.entries[0]["request"]["headers"]
     assert headers["x-team"] == ["a"]
-    assert headers["x-who"] == [node.core.parts.audit.hash("test/", "ann")]
-    assert headers["x-vault-token"] == [node.core.parts.audit.hash("test/", "root")]
+    assert headers["x-who"] == [node.core.parts.audit.hash_for_device("test/", "ann")]
+    assert headers["x-vault-token"] == [node.core.parts.audit.hash_for_device("test/", "root")]
     assert len(headers) == 3
 
 

@@ -169,12 +169,16 @@ def test_plaintext_and_long_data_are_not_kept():
         (maker, {"a": "b"}),
         (hashing, {str(number): "b" for number in range(entry.CACHED_DATA_BYTES_MAX)}),
     ):
-        one.response(one.build_shared_part(asked(), {}), asked(), Response(data=data, source=data), TIME, "")
+        one.build_response_entry(
+            one.build_shared_part(asked(), {}), asked(), Response(data=data, source=data), TIME, ""
+        )
         assert not one._told
     for number in range(entry.DATA_CACHE_SIZE + 5):
         request = asked()
         request.path = f"secret/{number}"
-        hashing.response(hashing.build_shared_part(request, {}), request, Response(data={}, source=number), TIME, "")
+        hashing.build_response_entry(
+            hashing.build_shared_part(request, {}), request, Response(data={}, source=number), TIME, ""
+        )
     assert len(hashing._told) == entry.DATA_CACHE_SIZE
 
 

@@ -71,7 +71,7 @@ async def test_some_paths_want_a_valid_token_and_neither_a_policy_nor_a_use_of_i
         assert (await node.ask("read", path, token)).data["path"] == "secret/"
     for wrong in ("", "hvs.wrong"):
         assert isinstance(await node.refusal("read", path, wrong), errors.PermissionDenied)
-    assert b"Any valid one will do" in (await node.ask("help", path)).raw.body
+    assert b"Any valid token is accepted" in (await node.ask("help", path)).raw.body
 
 
 async def test_a_changed_policy_holds_for_the_next_request(node):

@@ -21,8 +21,13 @@ def test_processes_that_share_a_table_share_the_rate():
         RateLimitBuckets(table, b"k"),
         RateLimitBuckets(table, b"other"),
     )
-    assert [each.take(rule, "a", 0.0).allowed for each in (first, second, first, second)] == [True, True, False, False]
-    assert stranger.take(rule, "a", 0.0).allowed
+    assert [each.count_request(rule, "a", 0.0).allowed for each in (first, second, first, second)] == [
+        True,
+        True,
+        False,
+        False,
+    ]
+    assert stranger.count_request(rule, "a", 0.0).allowed
 
 
 def test_a_blocked_client_stays_out_though_its_window_is_over():

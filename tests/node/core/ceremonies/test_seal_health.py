@@ -106,7 +106,7 @@ async def test_what_cannot_be_done_now_is_tried_again_soon(service):
         raise LogFailed("disk full")
 
     with capture_logs() as logs:
-        assert await SealHealthMonitor(service.seal(), tend).look() == UNHEALTHY_INTERVAL_SECONDS
+        assert await SealHealthMonitor(service.seal(), tend).check_health() == UNHEALTHY_INTERVAL_SECONDS
     assert [entry["event"] for entry in logs] == ["stored keys were not wrapped anew"]
 
 
