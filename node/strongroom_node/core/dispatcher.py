@@ -78,6 +78,7 @@ class RequestDispatcher:
             raise
         finally:
             CURRENT_WRITES.reset(before)
+            request.has_effect = request.has_effect or not changes.is_nothing
         if changes.basis is not None:
             await changes.stand()
         return response

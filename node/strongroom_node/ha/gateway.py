@@ -17,7 +17,14 @@ from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.ha.index_header import RequiredIndex, parse_required_index
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.ha.wire import WireInvalid, encode_request, unpack_response
-from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, RequestError, Unavailable
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    NoActiveNode,
+    PreconditionFailed,
+    RedirectToActive,
+    RequestError,
+    Unavailable,
+)
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -185,6 +192,7 @@ class Gateway:
             raise
         finally:
             CURRENT_WRITES.reset(before)
+            request.has_effect = request.has_effect or not changes.is_nothing
         if lead or changes.basis is not None:
             await self._confirm_response(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
@@ -245,7 +253,7 @@ class Gateway:
                 return await self._log.read_index()
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
-                    raise Unavailable(_CUT_OFF) from error
+                    raise NoActiveNode(_CUT_OFF) from error
             await self._log.next_change(_PAUSE_SECONDS)
 
     # Forwarding
@@ -329,7 +337,7 @@ class Gateway:
     def _build_redirect(self) -> RequestError:
         """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""
         address = "" if self._log.lead else self._active_address()
-        return RedirectToActive(address) if address else Unavailable("no active Vault instance found")
+        return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
 
 
 def _is_own_proof(request: Request, changes: RequestWrites) -> bool:

@@ -2,7 +2,7 @@
 
 import structlog
 
-from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, map_error_to_status
+from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, get_outcome_headers, map_error_to_status
 from strongroom_node.http.response import build_error_response, build_json_response
 from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.response import EncodedResponse
@@ -10,8 +10,18 @@ from strongroom_node.sdk.response import EncodedResponse
 _log = structlog.get_logger("http")
 
 
-def build_exception_response(error: Exception, request_id: str = "", target: str = "") -> EncodedResponse:
-    """Build the response to a failed request. `target` is the path and query to use in a redirect."""
+def build_exception_response(
+    error: Exception, request_id: str = "", target: str = "", *, has_effect: bool = True
+) -> EncodedResponse:
+    """Build the response to a failed request. `target` is the path and query to use in a redirect.
+
+    `has_effect` is `Request.has_effect`. A caller that does not know it leaves the default, which claims nothing.
+    """
+    response = _build_response(error, request_id, target)
+    return response.adding(get_outcome_headers(error, has_effect=has_effect)) if response.status >= 500 else response
+
+
+def _build_response(error: Exception, request_id: str, target: str) -> EncodedResponse:
     if isinstance(error, RedirectToActive):
         return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
     found = map_error_to_status(error)

@@ -5,6 +5,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.sdk import errors as sdk
 from strongroom_storage import errors as storage
 
@@ -34,6 +35,19 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.CommitUnknown: (503, "the result of this write is unknown"),
 }
 
+_REJECTIONS: Final = (
+    sdk.NoActiveNode,
+    sdk.NotInitialized,
+    sdk.Sealed,
+    storage.BarrierSealed,
+    storage.BarrierUninitialized,
+    storage.NotActive,
+    storage.LogFull,
+    storage.LogBusy,
+    storage.LogFailed,
+)
+"""Errors that prove that the failed step did nothing. Any other error may follow a change in an external system."""
+
 INTERNAL_ERROR: Final = "internal error"
 TIMED_OUT: Final = "request took too long and was cancelled; the result of a write is unknown"
 
@@ -59,6 +73,11 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, WireError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     return None
+
+
+def get_outcome_headers(error: BaseException, *, has_effect: bool) -> dict[str, str]:
+    """Return the header of a 5xx response that tells clients whether a retry could apply the request twice."""
+    return {OUTCOME_HEADER: "rejected" if isinstance(error, _REJECTIONS) and not has_effect else "unknown"}
 
 
 def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | None:

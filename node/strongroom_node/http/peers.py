@@ -18,12 +18,12 @@ from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.system import audit_find
 from strongroom_storage.crypto.entropy import random_uuid
-from strongroom_storage.errors import CommitUnknown
+from strongroom_storage.errors import CommitUnknown, StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
@@ -90,6 +90,8 @@ class PeerRequests:
             if request.lead:
                 raise ForwardOutcomeUnknown(str(error)) from error
             raise
+        except (RequestError, StorageError) as error:
+            return build_exception_response(error, request.id, has_effect=request.has_effect)
 
     async def _handle_internal(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
         match forwarded.header.get(KIND):

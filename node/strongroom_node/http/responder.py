@@ -144,7 +144,7 @@ class Responder(ABC):
                 return await start_stream(response.stream, response.headers)
             answer = encode_response(request.id, response)
         except Exception as error:  # noqa: BLE001 -- the edge, as above
-            return build_exception_response(error, request.id, target)
+            return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
             return answer.adding({INDEX_HEADER: format_index_header(self.parts.settings.cluster_id(), request.index)})
         return answer

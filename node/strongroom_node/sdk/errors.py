@@ -106,6 +106,10 @@ class Unavailable(RequestError):
     """This node cannot serve the request now; a retry, here or on another node, may succeed."""
 
 
+class NoActiveNode(Unavailable):
+    """This node can reach neither an active node nor a quorum, so it did not start to handle the request."""
+
+
 class SystemUnreachable(Unavailable):
     """An external system in which an engine creates secrets is unreachable or does not respond.
 

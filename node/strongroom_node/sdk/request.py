@@ -141,6 +141,8 @@ class Request(Call):
     """Whether another process handled the request."""
     increment: float = 0.0
     """For RENEW: the requested increment in seconds; 0 if none was given."""
+    has_effect: bool = False
+    """Set after handling if the request has changed something, or may yet, even though it failed."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

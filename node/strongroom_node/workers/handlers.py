@@ -17,7 +17,7 @@ from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.errors import RedirectToActive, RequestError
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.workers.messages import (
@@ -38,6 +38,7 @@ from strongroom_node.workers.messages import (
     serialize_core_config,
     serialize_listener,
 )
+from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
@@ -95,7 +96,12 @@ class WorkerHandlers:
 
     async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         request = decode_request(payload, defer_forwarded_body)
-        answer = encode_response(request.id, await self._core.traffic.handle(request))
+        try:
+            answer = encode_response(request.id, await self._core.traffic.handle(request))
+        except RedirectToActive:
+            raise
+        except (RequestError, StorageError) as error:
+            answer = build_exception_response(error, request.id, has_effect=request.has_effect)
         return pack_response(answer, request.index)
 
     async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:

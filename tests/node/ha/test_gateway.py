@@ -12,11 +12,12 @@ from strongroom_node.ha import gateway as module
 from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.index_header import INCONSISTENT_HEADER, INDEX_HEADER, format_index_header
 from strongroom_node.ha.wire import decode_request
+from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, LogBusy, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
 GOOD = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
@@ -483,3 +484,25 @@ async def test_things_that_are_no_requests_are_sent_until_somebody_takes_them() 
     harness.gateway._forward = forward
     assert (await harness.gateway.send({"kind": "echo"}, b"")).status == 204
     assert harness.events == ["echo"] * 3
+
+
+@pytest.mark.parametrize(
+    ("is_active", "changes", "outcome"),
+    [
+        (True, {"run": raising(LogBusy())}, "rejected"),
+        (True, {"run": raising(LogFull())}, "rejected"),
+        (True, {"run": committing(9, error=LogBusy())}, "unknown"),
+        (True, {"run": raising(CommitUnknown())}, "unknown"),
+        (True, {"run": raising(Unavailable("an external system failed"))}, "unknown"),
+        (True, {"run": raising(KeyError())}, "unknown"),
+        (False, {"forward_results": [ForwardRejected("none")] * 100_000, "address": ""}, "rejected"),
+        (False, {"forward_results": [ForwardOutcomeUnknown("lost")]}, "unknown"),
+        (False, {"where": Where.ANY, "is_cut_off": True}, "rejected"),
+    ],
+)
+async def test_an_error_says_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
+    harness = GatewayHarness(is_active=is_active)
+    vars(harness).update(changes)
+    (error,) = await asyncio.gather(harness.ask("update"), return_exceptions=True)
+    response = build_exception_response(error, has_effect=harness.request.has_effect)
+    assert response.headers["X-Strongroom-Outcome"] == outcome

@@ -49,6 +49,21 @@ async def test_the_password_changes_at_once_and_in_time(node, ask, user):
     assert await given(node) != second
 
 
+async def test_a_rotation_wakes_the_watch_of_the_credentials(node, user):
+    async def watch(paths):
+        response = await node.ask("update", "sys/watch", paths=paths, wait="0s")
+        with closing(response.stream.pieces) as chunks:
+            return msgspec.json.decode(b"".join([chunk async for chunk in chunks]))["data"]["changed"]
+
+    paths = dict.fromkeys(("database/static-creds/app", "database/static-roles/app", "database/static-roles/"), 0)
+    assert not await watch(paths)
+    await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
+    indexes = await watch(paths)
+    assert indexes.keys() == paths.keys()
+    await node.ask("update", "database/rotate-role/app")
+    assert (await watch(indexes)).keys() == {"database/static-creds/app", "database/static-roles/app"}
+
+
 async def test_a_role_that_is_allowed_no_more_gives_nothing(node, ask, user):
     await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     await node.ask("update", "database/config/pg", allowed_roles="readonly")
