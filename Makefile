@@ -119,7 +119,7 @@ test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda
 
 .PHONY: try-install
 try-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
-	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py
+	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py
 
 .PHONY: tutorials
 tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
@@ -202,6 +202,10 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 .PHONY: drill-command
 drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft and on PostgreSQL
 	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
+
+.PHONY: client-cluster
+client-cluster: $(READY) ## Test the Python client on three nodes with TLS: failover, and a thousand watchers
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/client/test_cluster.py
 
 .PHONY: deploy-check
 deploy-check: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks

@@ -7,6 +7,7 @@ PROGRAMS = {
     "compare": "benchmarks.macro.compare",
     "authority": "benchmarks.macro.authority",
     "check": "benchmarks.macro.check",
+    "client": "benchmarks.macro.client",
     "databases": "benchmarks.macro.databases",
     "diff": "benchmarks.report.difference",
     "expiry": "benchmarks.macro.expiry",

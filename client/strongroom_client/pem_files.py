@@ -23,13 +23,13 @@ def diagnose_pem_file(path: str | os.PathLike[str], wanted: str) -> str:
 
 def diagnose_pem(data: bytes, name: str, wanted: str) -> str:
     """Check bytes that were already read, like `diagnose_pem_file`. `name` identifies their source."""
-    found = [label.decode() for label in _LABEL.findall(data)]
-    if any(label.endswith(wanted) for label in found):
+    labels = [label.decode() for label in _LABEL.findall(data)]
+    if any(label.endswith(wanted) for label in labels):
         return ""
     if not data.strip():
         reason = "it is empty"
-    elif found:
-        reason = f"it holds {found[0]}"
+    elif labels:
+        reason = f"it holds {labels[0]}"
     elif data.startswith((b"\xff\xfe", b"\xfe\xff")):
         reason = "it is UTF-16, save it as UTF-8"
     elif data.startswith(b"\x30"):

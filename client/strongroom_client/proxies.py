@@ -30,8 +30,8 @@ def _matches_no_proxy(entry: str, host: str, address: Address | None, port: int 
     """Return whether a `NO_PROXY` entry matches a host: `*`, its address or network, its name, or a parent domain."""
     entry = entry.strip()
     if entry.count(":") == 1 or "]:" in entry:
-        entry, _, wanted = entry.rpartition(":")
-        if wanted != str(port):
+        entry, _, entry_port = entry.rpartition(":")
+        if entry_port != str(port):
             return False
     if entry == "*":
         return True

@@ -37,9 +37,9 @@ def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
         except ssl.SSLError as error:
             raise _build_ca_error(settings.ca_cert_pem, "VAULT_CACERT_BYTES") from error
     elif settings.ca_path:
-        for folder, _, names in os.walk(settings.ca_path):
+        for directory, _, names in os.walk(settings.ca_path):
             for name in sorted(names):
-                _load_ca_file(context, os.path.join(folder, name))  # noqa: PTH118  -- pathlib costs 5 ms
+                _load_ca_file(context, os.path.join(directory, name))  # noqa: PTH118  -- pathlib costs 5 ms
     else:
         context.load_default_certs()
 
@@ -66,13 +66,13 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
     """Load the client certificate and key, which OpenSSL can read only from files."""
     from strongroom_client.pem_files import CERTIFICATE, KEY, diagnose_pem  # noqa: PLC0415  -- rarely needed
 
-    for path, wanted in ((cert, CERTIFICATE), (key, KEY)):
+    for path, label in ((cert, CERTIFICATE), (key, KEY)):
         content = _read_file(path)
         if bom := detect_bom(content):
             raise _build_load_error(f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one")
         if b"\r" in content and b"\n" not in content and not content.startswith(_SEQUENCE):
             raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
-        if (fault := diagnose_pem(content, path, wanted)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
+        if (fault := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
             raise _build_load_error(fault)
     try:
         context.load_cert_chain(cert, key)
@@ -80,7 +80,7 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
         if error.reason == "KEY_VALUES_MISMATCH":
             raise _build_load_error(f"the private key in {key} is not that of the certificate in {cert}") from error
         reason = (error.reason or "unknown").lower().replace("_", " ")
-        raise _build_load_error(f"{cert} or {key} is damaged: {reason}") from error
+        raise _build_load_error(f"{cert} or {key} is corrupt: {reason}") from error
     except OSError as error:
         raise _build_load_error(f"open {cert} or {key}: {(error.strerror or '').lower()}") from error
 
@@ -112,7 +112,7 @@ def _build_ca_error(text: str, name: str) -> SettingsInvalid:
     from strongroom_client.pem_files import CERTIFICATE, diagnose_pem  # noqa: PLC0415  -- needed only for errors
 
     return _build_load_error(
-        diagnose_pem(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is damaged"
+        diagnose_pem(text.encode(errors="replace"), name, CERTIFICATE) or f"{name}: the certificate is corrupt"
     )
 
 

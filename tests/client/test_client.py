@@ -17,6 +17,9 @@ from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
 KV2 = respond(body={"data": {"path": "kv/", "type": "kv", "options": {"version": "2"}}})
 
 
+pytestmark = pytest.mark.integration
+
+
 class TestRealServers(ClientSuite):
     pass
 

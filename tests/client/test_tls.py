@@ -70,7 +70,7 @@ def test_a_pipe_is_read_once(tmp_path: Path, bundle: str) -> None:
             b"-----BEGIN PRIVATE KEY-----\nYQ==\n-----END PRIVATE KEY-----\n",
             ": no certificate in PEM: it holds PRIVATE KEY",
         ),
-        (b"-----BEGIN CERTIFICATE-----\nYQ==\n-----END CERTIFICATE-----\n", ": the certificate is damaged"),
+        (b"-----BEGIN CERTIFICATE-----\nYQ==\n-----END CERTIFICATE-----\n", ": the certificate is corrupt"),
         ("-----BEGIN".encode("utf-16-le"), " is no text in UTF-8: line 1 has a zero byte"),
     ],
 )

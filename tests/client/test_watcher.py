@@ -39,6 +39,7 @@ async def app(server, root, name, clock):
         yield client
 
 
+@pytest.mark.integration
 async def test_more_paths_than_one_watch_holds_and_a_listing(app, root, name, start):
     watcher = Watcher(app)
     start(watcher.run())
@@ -53,6 +54,7 @@ async def test_more_paths_than_one_watch_holds_and_a_listing(app, root, name, st
         await listing.wait()
 
 
+@pytest.mark.integration
 async def test_a_revoked_lease_is_replaced_at_once(app, root, name, clock):
     async with app.lease(await create_leasing_role(root, name), {"ip": "127.0.0.1"}) as lease:
         first = lease.secret
@@ -62,6 +64,7 @@ async def test_a_revoked_lease_is_replaced_at_once(app, root, name, clock):
         assert (await lease.wait_for_replacement(first)).lease_id != first.lease_id
 
 
+@pytest.mark.integration
 async def test_a_revoked_token_is_replaced_without_any_request_of_the_application(app, root, name, start):
     watcher = Watcher(app)
     start(watcher.run())
