@@ -197,14 +197,14 @@ class Client(Session):
         return _parse_secret(path, response, is_versioned=mount.is_versioned(api_path))
 
     async def _read_with_backoff(self, path: str) -> Secret | None:
-        """Read a secret, retrying for as long as an outage lasts. Return None if it is deleted or forbidden."""
+        """Read a secret, retrying for as long as it fails, so that no change is lost. Return None if it is deleted."""
         failures = 0
         while True:
             try:
                 return await self.read(path)
             except RequestFailed as error:
                 log_error("read of a watched secret", error)
-                if not error.is_transient:
+                if isinstance(error, NotFound):
                     return None
             failures += 1
             await self.clock.sleep(REQUEST_BACKOFF.compute_delay(failures, self.clock.random()))

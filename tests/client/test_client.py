@@ -7,10 +7,10 @@ import random
 from urllib.parse import urlsplit
 
 import pytest
-from support.client_clock import InstantClock
+from support.client_clock import InstantClock, ManualClock, wait_until
 from support.client_suite import ClientSuite
 from support.loopback import HOST, LoopbackServer
-from support.scripted_http import DISCONNECT, fail, read_request, respond
+from support.scripted_http import DISCONNECT, fail, hang, read_request, respond
 
 from strongroom_client import Client, OutcomeUnknown, RequestRejected, token
 
@@ -106,3 +106,25 @@ async def test_a_mount_is_looked_up_once_until_it_is_upgraded(scripted):
         assert await asyncio.gather(*(client.read("team/kv/a") for _ in range(3))) == [{"n": 1}] * 3
         assert len(scripted.requests) == 4
         assert await client.read("team/kv/a") == {"n": 2}
+
+
+async def test_a_watch_does_not_lose_a_change_whose_read_fails(scripted):
+    def change(index):
+        return respond(body={"data": {"changed": {"kv/data/a": index}, "refused": {}}})
+
+    async def change_after_the_first_read(_request):
+        await wait_until(lambda: scripted.sent_to("kv/data/a"))
+        return change(2)
+
+    scripted.script("sys/internal/ui/mounts/kv/a", KV2)
+    scripted.script("sys/watch", change(1), change_after_the_first_read, hang)
+    first, second = (respond(body={"data": {"data": {"n": number}}}) for number in (1, 2))
+    scripted.script("kv/data/a", first, fail(403), fail(503), second)
+    clock = ManualClock()
+    async with (
+        Client(scripted.address, clock=clock, retries=0) as client,
+        contextlib.aclosing(client.watch("kv/a")) as changes,
+    ):
+        assert await anext(changes) == {"n": 1}
+        change_read, *_ = await asyncio.gather(anext(changes), clock.skip(0.25), clock.skip(0.5))
+        assert change_read == {"n": 2}

@@ -99,12 +99,14 @@ async def test_a_node_without_a_quorum_says_that_nothing_was_written(cluster, se
 async def test_a_thousand_watchers_of_one_secret_on_one_node_are_all_notified(root, name):
     path, watchers, subscriptions = f"secret/data/{name}", [], []
     try:
-        while len(subscriptions) < WATCHERS:
-            token = (await root.write("auth/token/create"))["client_token"]
-            for watcher in (Watcher(root, token=token, poll_seconds=3600) for _ in range(10)):
+        for created in await asyncio.gather(*(root.write("auth/token/create") for _ in range(WATCHERS // 10))):
+            for _ in range(10):  # a token may have 16 watches
+                watcher = Watcher(root, token=created["client_token"], poll_seconds=3600)
                 watchers.append(asyncio.create_task(watcher.run()))
                 subscriptions.append(watcher.watch_path(path))
-            await asyncio.gather(*(subscription.wait() for subscription in subscriptions[-10:]))
+            if len(subscriptions) % 100 == 0:
+                await wait_until(lambda: all(subscription.is_open for subscription in subscriptions))
+        await asyncio.gather(*(subscription.wait() for subscription in subscriptions))
         await wait_until(lambda: all(subscription.is_open for subscription in subscriptions))
         changes = asyncio.gather(*(subscription.wait() for subscription in subscriptions))
         await root.write(path, {"x": "1"})

@@ -1,4 +1,4 @@
-"""`sys/watch` in a whole core: who waits is answered by what others do."""
+"""`sys/watch` in an in-process node: changes, permissions and limits."""
 
 import asyncio
 import weakref
@@ -20,51 +20,51 @@ READER = 'path "secret/data/*" { capabilities = ["read"] }'
 
 @pytest.fixture
 async def node():
-    async with running_node() as made:
-        if "secret/" not in (await made.ask("read", "sys/mounts")).data:
-            await made.ask("update", "sys/mounts/secret", type="kv", options={"version": "2"})
-        await made.ask("update", "secret/data/app", data={"a": "1"})
-        await made.policy("reader", READER)
-        yield made
+    async with running_node() as node:
+        if "secret/" not in (await node.ask("read", "sys/mounts")).data:
+            await node.ask("update", "sys/mounts/secret", type="kv", options={"version": "2"})
+        await node.ask("update", "secret/data/app", data={"a": "1"})
+        await node.policy("reader", READER)
+        yield node
 
 
-async def answer(node, token="root", /, wait="30s", **paths):
-    """The data of the answer, once it is there."""
-    given = {path.replace("__", "/"): index for path, index in paths.items()}
-    response = await node.ask("update", "sys/watch", token, paths=given, wait=wait)
+async def watch(node, token="root", /, wait="30s", **paths):
+    """Send a watch, and return the data of its response."""
+    indexes = {path.replace("__", "/"): index for path, index in paths.items()}
+    response = await node.ask("update", "sys/watch", token, paths=indexes, wait=wait)
     try:
-        body = b"".join([piece async for piece in response.stream.pieces])
+        body = b"".join([chunk async for chunk in response.stream.pieces])
     finally:
         response.stream.pieces.close()
     return msgspec.json.decode(body)["data"]
 
 
-async def begun(node, *args, **more):
-    """A question that waits."""
+async def start_watch(node, *args, **more):
+    """Start a watch, and return its task once it is registered."""
     count = len(node.core.parts.watchers)
-    task = asyncio.create_task(answer(node, *args, **more))
+    task = asyncio.create_task(watch(node, *args, **more))
     while len(node.core.parts.watchers) == count:
         assert not task.done(), task.result()
         await asyncio.sleep(0)
     return task
 
 
-async def index_of(node, path):
-    return (await answer(node, **{path: None}))["changed"][path]
+async def get_index(node, path):
+    return (await watch(node, **{path: None}))["changed"][path]
 
 
 async def test_writes_and_deletions_are_seen(node):
-    known = await index_of(node, "secret/data/app")
-    task = await begun(node, **{"secret/data/app": known, "secret/data/other": 0})
+    index = await get_index(node, "secret/data/app")
+    task = await start_watch(node, **{"secret/data/app": index, "secret/data/other": 0})
     await node.ask("update", "secret/data/unwatched", data={"a": "1"})
     await node.ask("update", "secret/data/app", data={"a": "2"})
     newer = (await task)["changed"]["secret/data/app"]
-    assert newer > known
-    task = await begun(node, **{"secret/data/app": newer})
+    assert newer > index
+    task = await start_watch(node, **{"secret/data/app": newer})
     await node.ask("delete", "secret/data/app")
     deleted = (await task)["changed"]["secret/data/app"]
     assert deleted > newer
-    task = await begun(node, **{"secret/metadata/app": deleted})
+    task = await start_watch(node, **{"secret/metadata/app": deleted})
     await node.ask("delete", "secret/metadata/app")
     assert await task == {"changed": {"secret/metadata/app": 0}, "refused": {}}
     assert not len(node.core.parts.watchers)
@@ -72,51 +72,51 @@ async def test_writes_and_deletions_are_seen(node):
 
 async def test_a_store_without_versions(node):
     await node.ask("update", "sys/mounts/plain", type="kv")
-    task = await begun(node, **{"plain/app": 0})
+    task = await start_watch(node, **{"plain/app": 0})
     await node.ask("update", "plain/app", a="1")
     assert (await task)["changed"]["plain/app"] > 0
 
 
-async def test_long_policies_that_change_end_the_question(node):
-    """They are read when the same is asked again: here that would hold up all requests."""
+async def test_long_policies_that_change_end_the_watch(node):
+    """The next watch compiles them. Doing so in the checking loop would block all requests."""
     long = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))
     await node.policy("reader", long)
     token = await node.token("reader")
-    known = await index_of(node, "secret/data/app")
-    task = await begun(node, token, **{"secret/data/app": known})
+    index = await get_index(node, "secret/data/app")
+    task = await start_watch(node, token, **{"secret/data/app": index})
     await node.policy("reader", long + " ")
     assert await task == {"changed": {}, "refused": {}, "ended": "the policies of this token have changed; retry"}
-    task = await begun(node, token, **{"secret/data/app": known})
+    task = await start_watch(node, token, **{"secret/data/app": index})
     await node.ask("update", "secret/data/app", data={"a": "2"})
-    assert (await task)["changed"]["secret/data/app"] > known
+    assert (await task)["changed"]["secret/data/app"] > index
 
 
-async def test_a_right_that_is_taken_away_ends_the_question(node):
+async def test_a_lost_permission_ends_the_watch(node):
     token = await node.token("reader")
-    known = await index_of(node, "secret/data/app")
+    index = await get_index(node, "secret/data/app")
     denied = {"changed": {}, "refused": {"secret/data/app": "permission denied"}}
-    task = await begun(node, token, **{"secret/data/app": known})
+    task = await start_watch(node, token, **{"secret/data/app": index})
     await node.policy("reader", 'path "secret/data/app" { capabilities = ["list"] }')
     assert await task == denied
     await node.policy("reader", READER)
-    task = await begun(node, token, **{"secret/data/app": known})
+    task = await start_watch(node, token, **{"secret/data/app": index})
     await node.ask("update", "auth/token/revoke", token=token)
     assert await task == denied
 
 
-async def test_a_refusal_does_not_show_what_exists(node):
+async def test_a_denial_does_not_show_what_exists(node):
     token = await node.token("reader")
     paths = ("secret/metadata/app", "secret/metadata/none", "none/app", "sys/policies/acl/reader", "", "x" * 70000)
-    assert (await answer(node, token, **dict.fromkeys(paths)))["refused"] == dict.fromkeys(paths, "permission denied")
+    assert (await watch(node, token, **dict.fromkeys(paths)))["refused"] == dict.fromkeys(paths, "permission denied")
     others = ("secret/data/", "secret/config", "none/app", "sys/watch", "", "/", "secret/data//a")
-    assert (await answer(node, **dict.fromkeys(others)))["refused"] == dict.fromkeys(others, "cannot be watched")
+    assert (await watch(node, **dict.fromkeys(others)))["refused"] == dict.fromkeys(others, "cannot be watched")
 
 
-async def test_nothing_happens(node):
-    assert await answer(node, wait="0s", **{"secret/data/none": 0}) == {"changed": {}, "refused": {}}
+async def test_a_watch_without_a_change_times_out_empty(node):
+    assert await watch(node, wait="0s", **{"secret/data/none": 0}) == {"changed": {}, "refused": {}}
 
 
-async def test_bad_questions(node):
+async def test_invalid_watches_are_rejected(node):
     for data in (
         {},
         {"paths": {"a": "b"}},
@@ -129,34 +129,34 @@ async def test_bad_questions(node):
     assert isinstance(await node.refusal("update", "sys/watch", "hvs.none", paths={"a": 0}), PermissionDenied)
 
 
-async def test_a_token_has_so_many_places_and_each_is_free_again(node):
-    tasks = [await begun(node, **{"secret/data/none": 0}) for _ in range(WATCHES_PER_TOKEN_MAX)]
+async def test_a_token_has_limited_watches_and_each_slot_is_released(node):
+    tasks = [await start_watch(node, **{"secret/data/none": 0}) for _ in range(WATCHES_PER_TOKEN_MAX)]
     with pytest.raises(TooManyRequests):
-        await answer(node, **{"secret/data/none": 0})
+        await watch(node, **{"secret/data/none": 0})
     node.core.parts.watchers.unregister(tasks[0])  # as the listener does for a client that hangs up
     assert await tasks[0] == {"changed": {}, "refused": {}}
-    tasks[0] = await begun(node, **{"secret/data/none": 0})
+    tasks[0] = await start_watch(node, **{"secret/data/none": 0})
     await node.core.keeper.seal()
     for task in tasks:
         assert "retry on another node" in (await task)["ended"]
     assert not len(node.core.parts.watchers)
 
 
-async def test_who_comes_after_a_change_of_standing_is_not_sent_away_for_it():
+async def test_a_change_of_node_state_ends_only_earlier_watches():
     node_state = NodeState(era=1, is_cut_off=False)
     watchers = WatchRegistry()
     running = asyncio.create_task(watchers.run(lambda: node_state))
     await asyncio.sleep(0)
 
-    async def place():
+    async def register():
         one = Watch(watchers, "token", 30, lambda: None, msgspec.json.encode)
         task = asyncio.create_task(anext(aiter(one)))
         await task
         return one
 
-    before = await place()
+    before = await register()
     node_state = NodeState(era=2, is_cut_off=False)
-    after = await place()
+    after = await register()
     watchers.notify_write(1)
     assert "snapshot" in (await before.result)["ended"]
     assert not after.result.done()
@@ -169,9 +169,9 @@ async def test_who_comes_after_a_change_of_standing_is_not_sent_away_for_it():
 @pytest.mark.parametrize("rule", ["sys/watch", "sys/*"])
 async def test_a_deny_forbids_watching(node, rule):
     await node.policy("no-watch", f'path "{rule}" {{ capabilities = ["deny"] }}')
-    assert (await answer(node, await node.token("reader"), secret__data__app=None))["changed"]
+    assert (await watch(node, await node.token("reader"), secret__data__app=None))["changed"]
     with pytest.raises(PermissionDenied):
-        await answer(node, await node.token("reader", "no-watch"), secret__data__app=None)
+        await watch(node, await node.token("reader", "no-watch"), secret__data__app=None)
 
 
 async def test_a_waiting_watch_does_not_retain_its_request(node):
@@ -192,16 +192,16 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
     with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
         await node.core.traffic.handle(request)
     path = "secret/data/" + "a" * 1024
-    assert (await answer(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
+    assert (await watch(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
 
 
 async def test_the_paths_of_all_watches_have_one_budget(node, monkeypatch):
     monkeypatch.setattr(registry, "PATH_CHARACTERS_MAX", len("secret/data/none"))
-    task = await begun(node, secret__data__none=0)
+    task = await start_watch(node, secret__data__none=0)
     with pytest.raises(TooManyRequests, match="size limit"):
-        await answer(node, secret__data__more=0)
+        await watch(node, secret__data__more=0)
     await node.ask("update", "secret/data/none", data={"a": "1"})
     await task
-    task = await begun(node, secret__data__more=0)
+    task = await start_watch(node, secret__data__more=0)
     await node.ask("update", "secret/data/more", data={"a": "1"})
     assert (await task)["changed"]
