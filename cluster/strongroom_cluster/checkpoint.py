@@ -70,9 +70,9 @@ class Checkpointer:
         """Start a checkpoint if one is due."""
         is_due = self._journal.written_bytes >= self._due and index >= self._due_index
         if is_due and self._running is None and not self._is_stopping and _seconds() >= self._again_at:
-            self.begin()
+            self.start_checkpoint()
 
-    def begin(self) -> None:
+    def start_checkpoint(self) -> None:
         """Start a checkpoint of the applied state, unless one is in progress."""
         if self._running is not None:
             return
@@ -104,7 +104,7 @@ class Checkpointer:
             _log.info("checkpoint made", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
-            paths = self._journal.forget_before(index + 1)
+            paths = self._journal.drop_segments_before(index + 1)
             self._executor.submit(_delete_files, paths)
 
 

@@ -48,7 +48,7 @@ class StateMachine:
         """Reread the applied position from the backend. Call this after the entire store was replaced."""
         record = self.backend.get(APPLIED_KEY)
         self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED.unpack(record)
-        self.traces.lose()
+        self.traces.discard_all()
 
     def apply(self, index: int, term: int, command: bytes) -> None:
         """Apply the command at `index`, which must follow the last one.
@@ -74,12 +74,12 @@ class StateMachine:
             changes.append((counter, INDEX.pack(count + 1)))
         self.advance(index, term, changes)
         if suspects:
-            self.traces.note(index, keys)
+            self.traces.record_applied(index, keys)
 
-    def begin(self, index: int, term: int) -> None:
+    def apply_noop(self, index: int, term: int) -> None:
         """Apply the no-op entry at `index` with which a leader starts its term."""
         self.advance(index, term)
-        self.traces.begin(term)
+        self.traces.on_new_leader(term)
 
     def advance(self, index: int, term: int, changes: Iterable[Change] = ()) -> None:
         """Apply `changes`, if any, and record `index` as applied, in one atomic step."""

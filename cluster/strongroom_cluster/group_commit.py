@@ -59,7 +59,7 @@ class GroupCommit:
         self._patience = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
         self._newest = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
-        self._newest.settle(0)
+        self._newest.resolve(0)
         self._drained: list[Callable[[], None]] = []
         self.batches = ObservationRing()  # writes in each command
         log.watch(self._handle_leadership_change)
@@ -86,7 +86,7 @@ class GroupCommit:
         if changes is not None:
             if changes.era != self._log.era:
                 raise LogBusy("a snapshot was restored meanwhile; nothing was written")
-            changes.look_over(self._newest)
+            changes.record_visible_writes(self._newest)
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
@@ -95,7 +95,7 @@ class GroupCommit:
         ticket = WriteFuture()
         changes = CURRENT_WRITES.get()
         if changes is not None:
-            changes.follow(ticket)
+            changes.track_write(ticket)
             if changes.request:
                 operations = [*operations, build_request_tag(changes.request, len(operations))]
         if self._failure is not None:
@@ -109,7 +109,7 @@ class GroupCommit:
             self._schedule_proposal()
         return ticket
 
-    def renounce(self) -> None:
+    def reject_stale_writes(self) -> None:
         """Reject all queued writes after the store was replaced, because they are based on the old state."""
         while self._queue:
             self._queue.popleft().ticket.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
@@ -123,7 +123,7 @@ class GroupCommit:
             self._drained.append(lambda settled=settled: settled.done() or settled.set_result(None))  # type: ignore[misc]
             await settled
 
-    def refuse_waiting(self) -> None:
+    def reject_queued_writes(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
         self._reject_queued(LogFull, ProposalDiskFull("there is no space left for writes"))
 
@@ -181,7 +181,7 @@ class GroupCommit:
         if error is None:
             index = proposed.result()
             for waiting in batch:
-                waiting.ticket.settle(index)
+                waiting.ticket.resolve(index)
         else:
             self._reject_batch(batch, error)
         self._wake_drained()

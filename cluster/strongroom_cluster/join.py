@@ -167,7 +167,7 @@ class JoinChallenger:
         self._join_key.wipe()
         self._salts = []
 
-    def challenge(self, node_id: str, now: float) -> bytes:
+    def issue_challenge(self, node_id: str, now: float) -> bytes:
         """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRejected."""
         validate_node_id(node_id)
         if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_PER_SALT_MAX:
@@ -177,7 +177,7 @@ class JoinChallenger:
         plain = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
         return current.salt + current.aead.seal(plain, _CHALLENGE + current.salt)
 
-    def require_answer(self, challenge: bytes, proof: bytes, candidate: JoinCandidate, now: float) -> None:
+    def verify_proof(self, challenge: bytes, proof: bytes, candidate: JoinCandidate, now: float) -> None:
         """Raise JoinRejected unless `proof` shows that `candidate` decrypted `challenge`. Replays are rejected."""
         validate_node_id(candidate.node_id)
         validate_address(candidate.address)

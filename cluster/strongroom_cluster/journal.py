@@ -216,7 +216,7 @@ class FileJournal:
                 yield JournalEntry(index, header.term, data)
             at += header.record_bytes
 
-    def forget_before(self, index: int) -> list[Path]:
+    def drop_segments_before(self, index: int) -> list[Path]:
         """Drop the segments whose entries are all below `index`. The caller deletes the returned files in order."""
         forgotten: list[Path] = []
         while len(self._segments) > 1 and self._segments[1].first <= index:
@@ -270,7 +270,7 @@ class FileJournal:
         self.last_index = self._durable = index
         self._begin_segment(index + 1, 0)
 
-    def exchange(self, prepared: Path, old: Path, index: int) -> None:
+    def reset_by_rename(self, prepared: Path, old: Path, index: int) -> None:
         """Discard all entries like `reset`, but only by renaming directories.
 
         `prepared` is the directory of a journal that was reset to `index` and closed. The current directory is moved to

@@ -86,7 +86,7 @@ class ClusterListener:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
         except OSError as error:  # probably out of file descriptors; the socket stays readable, so back off
-            self.refusals.refuse(f"cannot accept: {error}", "")
+            self.refusals.report_rejection(f"cannot accept: {error}", "")
             loop = asyncio.get_running_loop()
             loop.remove_reader(listening)
             loop.call_later(_ACCEPT_AGAIN_SECONDS, self._listen)
@@ -97,7 +97,7 @@ class ClusterListener:
         is_crowded = under_way[address[0]] >= HANDSHAKES_PER_ADDRESS_MAX or under_way.total() >= HANDSHAKES_MAX
         if is_crowded or len(self._open) >= CONNECTIONS_MAX:
             call.close()
-            self.refusals.refuse("too many connections", who)
+            self.refusals.report_rejection("too many connections", who)
             return
         under_way[address[0]] += 1
         newcomer = _ALPNDispatcher(self, who)
@@ -111,7 +111,7 @@ class ClusterListener:
             async with asyncio.timeout(self._handshake_seconds_max):
                 await asyncio.get_running_loop().connect_accepted_socket(lambda: newcomer, call, ssl=self._context)
         except (OSError, TimeoutError) as error:
-            self.refusals.refuse(f"no handshake: {str(error) or 'timeout'}", newcomer.who)
+            self.refusals.report_rejection(f"no handshake: {str(error) or 'timeout'}", newcomer.who)
 
     def _answered(self, newcomer: "_ALPNDispatcher", call: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
@@ -122,11 +122,11 @@ class ClusterListener:
 
     # Called by newcomers
 
-    def opened(self, newcomer: "_ALPNDispatcher") -> None:
+    def register_connection(self, newcomer: "_ALPNDispatcher") -> None:
         """Register an authenticated connection."""
         self._open.add(newcomer)
 
-    def closed(self, newcomer: "_ALPNDispatcher") -> None:
+    def unregister_connection(self, newcomer: "_ALPNDispatcher") -> None:
         """Unregister a closed connection."""
         self._open.discard(newcomer)
 
@@ -146,10 +146,10 @@ class _ALPNDispatcher(asyncio.Protocol):
         chosen = transport.get_extra_info("ssl_object").selected_alpn_protocol()
         make_link = self._owner.protocols.get(chosen or "")
         if make_link is None:
-            self._owner.refusals.refuse("the other side speaks another protocol or version", self.who)
+            self._owner.refusals.report_rejection("the other side speaks another protocol or version", self.who)
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
-        self._owner.opened(self)
+        self._owner.register_connection(self)
         self._link = make_link()
         self._link.connection_made(transport)
 
@@ -174,7 +174,7 @@ class _ALPNDispatcher(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the connection slot and notify the negotiated protocol."""
-        self._owner.closed(self)
+        self._owner.unregister_connection(self)
         if self._link is not None:
             self._link.connection_lost(exc)
 

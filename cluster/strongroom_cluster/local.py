@@ -105,7 +105,7 @@ class LocalLog:
         self._waiting.append(_Proposal(self._next_index, command, acknowledged))
         self._next_index += 1
         if self._syncing is None:
-            self._round()
+            self._run_sync_round()
         return acknowledged
 
     async def close(self) -> None:
@@ -119,7 +119,7 @@ class LocalLog:
             self._executor.shutdown(wait=True)
             self._executor = None
 
-    def _round(self) -> None:
+    def _run_sync_round(self) -> None:
         """Append and sync all waiting proposals."""
         batch, self._waiting = self._waiting, []
         try:
@@ -169,7 +169,7 @@ class LocalLog:
             self._record_sync_duration(syncing.result())
         self._finish(batch)
         if self._waiting and self._state is LeadershipState.ACTIVE:
-            self._round()
+            self._run_sync_round()
 
     def _finish(self, batch: list[_Proposal]) -> None:
         """Apply durable commands and acknowledge them."""
@@ -215,7 +215,7 @@ class LocalLog:
                 proposal.acknowledged.set_exception(refusal(reason))
 
     def _record_sync_duration(self, seconds: float) -> None:
-        self.pace.note(seconds)
+        self.pace.record_sync(seconds)
         if seconds > _SLOW_SYNC_SECONDS:
             _log.warning("disk sync is slow", seconds=round(seconds, 3))
 

@@ -26,9 +26,9 @@ class MirrorLog:
     """
 
     is_active = False
-    lead = followed = 0
+    active_term = traceable_term = 0
     is_full = False
-    is_stuck = False
+    is_blocked_by_full_disk = False
     is_behind = False
 
     def __init__(self, backend: LMDBBackend, ask: Callable[[], Awaitable[int]], standing: Callable[[], int]) -> None:
@@ -51,10 +51,10 @@ class MirrorLog:
         """Catch up with all acknowledged writes. Raises ProposalRejected if the writer cannot prove freshness."""
         if self._standing() != self.era or self.era < 0:
             await self._confirm_era()
-        self.look()
+        self.poll_changes()
         return self._machine.applied_index
 
-    def confirm(self, term: int) -> None:
+    def confirm_leadership(self, term: int) -> None:
         """Do nothing, because this process never leads."""
 
     async def _confirm_era(self) -> None:
@@ -69,11 +69,11 @@ class MirrorLog:
                 before, found = found, await self._ask()
                 if found == before:
                     self.era = found
-                    self.look()
+                    self.poll_changes()
                     for listener in self.on_replaced:
                         listener()
 
-    def look(self) -> None:
+    def poll_changes(self) -> None:
         """Pick up applied changes. Call this periodically: the writer cannot reuse pages that this process pins."""
         self._backend.refresh()
         if self._backend.epoch != self._epoch:
@@ -82,16 +82,16 @@ class MirrorLog:
             for listener in self.on_applied:
                 listener()
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Sleep before the caller retries, because only the writing process tracks leadership."""
         await asyncio.sleep(seconds)
 
-    async def until_applied(self, index: int, seconds: float) -> bool:
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
         """Wait up to `seconds` for an index, and return whether it was applied."""
         deadline = time.monotonic() + seconds
         while self.applied_index < index and time.monotonic() < deadline:
             await asyncio.sleep(APPLIED_POLL_SECONDS)
-            self.look()
+            self.poll_changes()
         return self.applied_index >= index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:  # noqa: ARG002  -- refused whatever it is

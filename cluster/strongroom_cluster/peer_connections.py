@@ -69,15 +69,15 @@ class PeerConnections:
     @property
     def forwarded_waiting(self) -> int:
         """Return the number of requests that this node has forwarded and is waiting for."""
-        return 0 if self._outgoing is None else self._outgoing.flight
+        return 0 if self._outgoing is None else self._outgoing.in_flight_count
 
     def open(self, receiver: TransportReceiver | None, credentials: NodeCredentials) -> None:
         """Start listening and dialing. `receiver` gets consensus messages. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.refusals)
-        protocols: dict[str, LinkFactory] = dict.fromkeys(FORWARDING, self._incoming.make_link)
+        protocols: dict[str, LinkFactory] = dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
-            protocols |= dict.fromkeys(CONSENSUS, self._transport.make_link)
+            protocols |= dict.fromkeys(CONSENSUS, self._transport.create_link)
         listener = ClusterListener(self._host, self.port, protocols, credentials, self.refusals)
         listener.start()
         self.port = listener.port
@@ -94,12 +94,12 @@ class PeerConnections:
             if part is not None:
                 part.renew(credentials)
 
-    def keep_members(self) -> None:
+    def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
         if self._incoming is not None:
-            self._incoming.keep_members()
+            self._incoming.disconnect_non_members()
 
-    def follow(self, peer: str, address: str) -> None:
+    def connect_to_leader(self, peer: str, address: str) -> None:
         """Connect to the active node ahead of the first request. An empty `peer` means this node.
 
         The previous active node gets a short grace period for pending requests. A frozen or partitioned node would
@@ -111,11 +111,11 @@ class PeerConnections:
         if before not in {"", peer}:
             asyncio.get_running_loop().call_later(ABANDON_DELAY_SECONDS, self._abandon_peer, before)
         if peer:
-            self._outgoing.prepare(peer, address)
+            self._outgoing.preconnect(peer, address)
 
     def _abandon_peer(self, peer: str) -> None:
         if peer != self._active and self._outgoing is not None:
-            self._outgoing.abandon(peer)
+            self._outgoing.abandon_peer(peer)
 
     async def forward(
         self, peer: str, address: str, header: Mapping[str, str], payload: bytes, patience_seconds: float

@@ -129,7 +129,7 @@ class NodeStore(Protocol):
         ...
 
     @property
-    def shared(self) -> LMDBBackend | None:
+    def shared_backend(self) -> LMDBBackend | None:
         """Return the live store that the node's other processes may map, or None if there is no file."""
         ...
 
@@ -178,6 +178,6 @@ class ClusterStore(Protocol):
         """Start or stop behaving like a frozen host towards the rest of the cluster, for a drill."""
         ...
 
-    def moment(self) -> tuple[LMDBReadView, int, int]:
+    def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         ...

@@ -31,7 +31,7 @@ class StateMarker:
     is_clean: bool
     format: int = FORMAT
 
-    def vouches(self, boot: str) -> bool:
+    def is_store_intact(self, boot: str) -> bool:
         """Return whether the live store is intact: it was closed cleanly, or the machine has not rebooted."""
         return self.is_clean or (self.boot == boot and bool(boot))
 
@@ -52,7 +52,7 @@ def choose_store_source(
 
     `boot` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
-    if has_live and marker is not None and marker.vouches(boot):
+    if has_live and marker is not None and marker.is_store_intact(boot):
         return StoreSource.LIVE
     if checkpoint is not None:
         if journal_first is not None and journal_first > checkpoint + 1:
@@ -96,7 +96,7 @@ class StoreDirectory:
 
         Raises StoreCorrupt.
         """
-        marker = self.marker()
+        marker = self.read_marker()
         names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
         newest = max(list_checkpoints(self.path), default=None)
@@ -106,7 +106,7 @@ class StoreDirectory:
             self._rebuild_live_store(None if newest is None else list_checkpoints(self.path)[newest])
         return source, marker is not None and marker.is_clean
 
-    def marker(self) -> StateMarker | None:
+    def read_marker(self) -> StateMarker | None:
         """Read the last process's marker, or return None if there is none. Raises StoreCorrupt for a newer format."""
         try:
             stored = json.loads((self.path / "state").read_bytes())
@@ -119,7 +119,7 @@ class StoreDirectory:
             raise StoreCorrupt(f"{self.path} has format {marker.format}; this program knows {FORMAT}: use a newer one")
         return marker
 
-    def mark(self, *, is_clean: bool) -> None:
+    def write_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
         replace_file(self.path / "state", json.dumps(asdict(StateMarker(read_boot_id(), is_clean))).encode())
 

@@ -23,7 +23,7 @@ class ObservationRing:
         self.total += value
         self._values[count & _MASK] = value
 
-    def newest(self, count: int) -> list[float]:
+    def get_latest(self, count: int) -> list[float]:
         """Return the latest `count` observations, at most `RING_SIZE`, oldest first."""
         kept = min(count, self.count, RING_SIZE)
         return [self._values[number & _MASK] for number in range(self.count - kept + 1, self.count + 1)]

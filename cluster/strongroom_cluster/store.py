@@ -48,9 +48,9 @@ class StoreFiles:
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
 
-    def watch_memory(self) -> None:
+    def start_memory_limit(self) -> None:
         """Start limiting the resident size of the store's memory map."""
-        self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.watch_memory)
+        self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.start_memory_limit)
 
     async def close(self, *, is_clean: bool) -> None:
         """Release all files. With `is_clean`, also sync the store and mark it as cleanly closed."""
@@ -65,7 +65,7 @@ class StoreFiles:
         self.backend.close()
         try:
             if is_clean:
-                self.folder.mark(is_clean=True)
+                self.folder.write_marker(is_clean=True)
         except OSError as error:
             _log.warning("store not marked as closed, it is looked through at the next start", reason=str(error))
         finally:
@@ -91,7 +91,7 @@ class LocalStore:
         return self.log.applied_index
 
     @property
-    def shared(self) -> LMDBBackend | None:
+    def shared_backend(self) -> LMDBBackend | None:
         """Return the backend that other processes may map, or None for an in-memory store."""
         return None if self._files is None else self._files.backend
 
@@ -100,7 +100,7 @@ class LocalStore:
         try:
             await self.log.start()
             if self._files is not None:
-                self._files.watch_memory()
+                self._files.start_memory_limit()
         except JournalCorrupt as error:
             raise StoreCorrupt(str(error)) from error
 
@@ -170,6 +170,6 @@ def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
                 f"{folder.journal} ends at {journal.last_index}, but {folder.live} has applied {applied}: files are"
                 " missing; restore the whole storage folder from a copy, or restore a snapshot into an empty folder"
             )
-        folder.mark(is_clean=False)
+        folder.write_marker(is_clean=False)
         undo.pop_all()
     return backend, journal

@@ -25,7 +25,7 @@ class SyncSpeed:
         """Return whether the next sync should run on a thread."""
         return self.is_shared or self._total > MEAN_SECONDS_MAX * SYNCS_REMEMBERED
 
-    def note(self, seconds: float) -> None:
+    def record_sync(self, seconds: float) -> None:
         """Record the duration of a sync."""
         if len(self._seconds) == SYNCS_REMEMBERED:
             self._total -= self._seconds[0]

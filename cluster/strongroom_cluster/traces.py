@@ -44,26 +44,26 @@ class RequestTraces:
         self._sent: dict[bytes, _Trace] = {}
         self._lead = 0
 
-    def follow(self, request: str, lead: int) -> None:
+    def start_trace(self, request: str, lead: int) -> None:
         """Start tracing a request. A leadership that started after term `lead` never executes it."""
         self._sent[request.encode()] = _Trace(lead, [])
 
-    def forget(self, request: str) -> None:
+    def stop_trace(self, request: str) -> None:
         """Stop tracing a request that has completed or was abandoned."""
         self._sent.pop(request.encode(), None)
 
-    def found(self, request: str) -> list[TracedWrite] | None:
+    def find_writes(self, request: str) -> list[TracedWrite] | None:
         """Return all transactions that a request has written, or None if that is unknown or not yet final."""
         trace = self._sent.get(request.encode())
         return trace.written if trace is not None and trace.lead < self._lead else None
 
     # Called by the state machine
 
-    def begin(self, term: int) -> None:
+    def on_new_leader(self, term: int) -> None:
         """Record that the first entry of a new leadership was applied."""
         self._lead = term
 
-    def note(self, index: int, keys: Sequence[bytes | None]) -> None:
+    def record_applied(self, index: int, keys: Sequence[bytes | None]) -> None:
         """Record the tagged transactions among the keys of an applied command."""
         if not self._sent:
             return
@@ -75,6 +75,6 @@ class RequestTraces:
                     own = keys[at - int(count) : at]
                     trace.written.append(TracedWrite(index, tuple(one.decode() for one in own if one is not None)))
 
-    def lose(self) -> None:
+    def discard_all(self) -> None:
         """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""
         self._sent.clear()

@@ -45,7 +45,7 @@ class ExportedState(NamedTuple):
 def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
     at, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
-    moment = backend.moment()
+    moment = backend.open_read_view()
     try:
         yield ExportedState(moment, at, term)
     finally:
@@ -77,7 +77,7 @@ def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ())
         for made in (draft / "journal", checkpoint, live):
             made.rename(path / made.name)
         draft.rmdir()
-        folder.mark(is_clean=True)
+        folder.write_marker(is_clean=True)
     finally:
         folder.unlock()
 

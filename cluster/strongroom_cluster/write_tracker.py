@@ -36,17 +36,17 @@ class RequestWrites:
     """For a traced request: whether this node has lost leadership since it arrived, even if only temporarily."""
 
     @property
-    def is_nothing(self) -> bool:
+    def has_no_effect(self) -> bool:
         """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
         return not (self.index or self.pending or self.is_uncertain or self.has_acted)
 
-    def follow(self, ticket: WriteFuture) -> None:
+    def track_write(self, ticket: WriteFuture) -> None:
         """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
         self.basis = None
         self.pending += 1
-        ticket.on_settled(lambda: self._record_outcome(ticket))
+        ticket.add_done_callback(lambda: self._record_outcome(ticket))
 
-    def look_over(self, newest: WriteFuture) -> None:
+    def record_visible_writes(self, newest: WriteFuture) -> None:
         """Record that a new transaction sees all writes up to `newest`.
 
         Raises NotActive if an earlier transaction saw a write that failed, because nothing derived from it may be
@@ -60,7 +60,7 @@ class RequestWrites:
         if not newest.is_settled:
             self.basis = newest
 
-    async def stand(self) -> None:
+    async def wait_for_seen_writes(self) -> None:
         """Wait until all writes that the request has seen are committed.
 
         If one fails, the request's results must be discarded. Raises NotActive if the request can be retried, LogFull
@@ -71,7 +71,7 @@ class RequestWrites:
         try:
             await self.basis
         except StorageError as error:
-            if not self.is_nothing:
+            if not self.has_no_effect:
                 raise CommitUnknown("a write that this request rests on was refused or lost") from error
             if isinstance(error, LogFull):
                 raise
@@ -92,7 +92,7 @@ async def wait_for_seen_writes() -> None:
     """Wait until all writes that the current request has seen are committed and applied."""
     changes = CURRENT_WRITES.get()
     if changes is not None:
-        await changes.stand()
+        await changes.wait_for_seen_writes()
 
 
 def record_side_effect() -> None:

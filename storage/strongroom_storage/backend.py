@@ -32,16 +32,16 @@ class Backend(Protocol):
         """Return the record stored under a key, or None."""
         ...
 
-    def seeker(self) -> Seek:
+    def create_seeker(self) -> Seek:
         """Return a function that seeks keys in order. The `listing` module is built on it."""
         ...
 
-    def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
+    def scan_keys(self, key: bytes, /) -> Callable[[int], list[bytes]]:
         """Return a function that reads keys in batches from `key` on, much faster than one seek per key."""
         ...
 
-    def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """Scan like `run`, but return (key, record) pairs."""
+    def scan_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
+        """Scan like `scan_keys`, but return (key, record) pairs."""
         ...
 
     def apply(self, changes: Sequence[Change]) -> None:

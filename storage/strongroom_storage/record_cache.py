@@ -38,12 +38,12 @@ class RecordCache:
         if len(entries) > self.objects_max:
             del entries[next(iter(entries))]
 
-    def renew(self, key: str, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
+    def update_if_cached(self, key: str, index: int, decode: Callable[[bytes], Any], value: Any) -> None:
         """Cache the object that was written at `index`, but only if the key is already cached."""
         if key in self.entries:
             self.entries[key] = (_NO_EPOCH, index, decode, value)
 
-    def miss(self, key: str, epoch: int) -> None:
+    def record_absence(self, key: str, epoch: int) -> None:
         """Record that a key does not exist in this epoch."""
         self.entries.pop(key, None)
         if len(self.absences) >= ABSENCES_MAX:

@@ -164,7 +164,7 @@ class Transaction:
 
     def _create_seeker(self) -> Seek:
         self._require_open()
-        return merge_seekers(self._barrier.backend.seeker(), self._work.writes, self._barrier.in_flight)
+        return merge_seekers(self._barrier.backend.create_seeker(), self._work.writes, self._barrier.in_flight)
 
     def _require_open(self) -> None:
         if not self._work.is_open:

@@ -89,7 +89,7 @@ class StorageView:
         key = encode_key(full)
         record = self._backend.get(key)
         if record is None:
-            self._barrier.checked.miss(full, self._backend.epoch)
+            self._barrier.checked.record_absence(full, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
         self._barrier.checked.store(full, self._backend.epoch, read_record_index(record), decode, value)
@@ -103,12 +103,12 @@ class StorageView:
         self._barrier.require_unsealed()
         backend = self._backend
         start = listing.encode_page_start(self.prefix, path, after)
-        return listing.list_page(backend.seeker(), *start, limit, backend.run)
+        return listing.list_page(backend.create_seeker(), *start, limit, backend.scan_keys)
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """Return up to `limit` sorted keys at any depth under a path that follow `after`, relative to the path."""
         self._barrier.require_unsealed()
-        return listing.walk(self._backend.seeker(), *listing.encode_page_start(self.prefix, path, after), limit)
+        return listing.walk(self._backend.create_seeker(), *listing.encode_page_start(self.prefix, path, after), limit)
 
     def all_read(self, number: int) -> bool:
         """Return whether all nodes of the cluster can read format `number`. During an upgrade, some may not.
@@ -125,7 +125,7 @@ class StorageView:
         self._barrier.require_unsealed()
         store, found = self._barrier.keys.replacements, {}
         start = listing.encode_page_start(self.prefix, folder, "")[0]
-        for path, index in listing.map_record_indexes(self._backend.run_records, start).items():
+        for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
             entry = known.get(path)
             if entry is None or entry.changed != index or entry.store != store:
                 entry = Known(store, index, decode(self.get(folder + path) or b""))
@@ -135,7 +135,7 @@ class StorageView:
     def count(self, folder: str) -> int:
         """Count the keys at any depth under a prefix without listing them."""
         self._barrier.require_unsealed()
-        return listing.count(self._backend.run, listing.encode_page_start(self.prefix, folder, "")[0])
+        return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
 
     def within(self, path: str) -> "StorageView":
         """Return a nested view. `path` must end with a slash."""

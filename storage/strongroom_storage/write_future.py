@@ -23,7 +23,7 @@ class WriteFuture:
         self._callbacks: list[Callable[[], object]] = []
         self._woken: list[asyncio.Future[None]] = []
 
-    def settle(self, index: int) -> None:
+    def resolve(self, index: int) -> None:
         """Resolve the ticket: the write is durable and applied on this node at `index`."""
         self._index = index
         self._notify_waiters()
@@ -33,7 +33,7 @@ class WriteFuture:
         self._error = error
         self._notify_waiters()
 
-    def on_settled(self, callback: Callable[[], object]) -> None:
+    def add_done_callback(self, callback: Callable[[], object]) -> None:
         """Run `callback` when the ticket is settled. The callback must not raise or write."""
         if self.is_settled:
             callback()

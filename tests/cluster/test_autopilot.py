@@ -139,9 +139,9 @@ def test_whatever_is_removed_leaves_a_healthy_majority(others: list[PeerStatus],
     ],
 )
 def test_settings_that_are_refused(changes: dict[str, object], word: str) -> None:
-    assert word in AutopilotConfig(**changes).fault()
-    assert not CONFIG.fault()
-    assert not CLEANING.fault()
+    assert word in AutopilotConfig(**changes).find_error()
+    assert not CONFIG.find_error()
+    assert not CLEANING.find_error()
 
 
 def test_failure_tolerance() -> None:

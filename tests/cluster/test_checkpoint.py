@@ -64,7 +64,7 @@ async def test_meanwhile_no_sync_is_waited_for_on_the_event_loop(tmp_path: Path,
     if fails:
         monkeypatch.setattr(LMDBSnapshot, "copy_to", full)
     assert not pace.is_slow
-    checkpointer.begin()
+    checkpointer.start_checkpoint()
     assert pace.is_slow
     while checkpointer._running is not None:
         assert pace.is_slow

@@ -19,7 +19,7 @@ COMMANDS = st.lists(st.lists(st.tuples(KEYS, st.none() | st.binary(min_size=1, m
 
 
 def content(backend: Backend) -> dict[bytes, bytes | None]:
-    seek, found, position = backend.seeker(), {}, b"\x00"
+    seek, found, position = backend.create_seeker(), {}, b"\x00"
     while (key := seek(position)) is not None:
         found[key] = backend.get(key)
         position = key + b"\x00"

@@ -200,7 +200,7 @@ async def test_nobody_waits_for_writes_that_were_refused(monkeypatch: pytest.Mon
     commit.submit([(b"waits for more", b"v")])
     drained = asyncio.ensure_future(commit.drain())
     await turn()
-    commit.refuse_waiting()
+    commit.reject_queued_writes()
     await turn()
     assert drained.done()
 
@@ -296,7 +296,7 @@ async def test_a_log_without_space_takes_nothing_and_nobody_waits_for_it() -> No
     outstanding = commit.submit([(b"1", b"v")])
     await turn()
     waiting = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
-    commit.refuse_waiting()
+    commit.reject_queued_writes()
     for ticket in waiting:
         with pytest.raises(LogFull):
             await ticket
@@ -321,7 +321,7 @@ async def test_what_waits_when_everything_is_replaced_is_refused() -> None:
     sent = commit.submit([(b"1", b"v")])
     await turn()
     waits = [commit.submit([(b"%d" % number, b"v")]) for number in range(2, 5)]
-    commit.renounce()
+    commit.reject_stale_writes()
     assert [type(ticket.error) for ticket in waits] == [LogBusy] * 3
     drained = asyncio.ensure_future(commit.drain())
     await turn()
@@ -331,7 +331,7 @@ async def test_what_waits_when_everything_is_replaced_is_refused() -> None:
     assert sent.result() == 7
     assert len(log.proposals) == 1
     commit.submit([(b"5", b"v")])
-    commit.renounce()
+    commit.reject_stale_writes()
     await commit.drain()
     await turn()
     assert len(log.proposals) == 1

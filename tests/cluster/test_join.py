@@ -40,8 +40,8 @@ def challenger() -> JoinChallenger:
 
 
 def test_a_holder_of_the_join_key_comes_in(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
-    challenger.require_answer(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
+    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
     sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
     grant = open_grant(KEY, sealed, challenge, NEW)
     assert grant.members == MEMBERS
@@ -52,37 +52,37 @@ def test_a_holder_of_the_join_key_comes_in(challenger: JoinChallenger) -> None:
 
 
 def test_another_key_neither_answers_nor_opens(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed, match="another seal"):
         solve_challenge(OTHER, challenge, NEW)
-    theirs = JoinChallenger(OTHER).challenge("n4", 100.0)
+    theirs = JoinChallenger(OTHER).issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="not one of this node"):
-        challenger.require_answer(theirs, solve_challenge(OTHER, theirs, NEW), NEW, 101.0)
+        challenger.verify_proof(theirs, solve_challenge(OTHER, theirs, NEW), NEW, 101.0)
     sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
     with pytest.raises(JoinFailed):
         open_grant(OTHER, sealed, challenge, NEW)
 
 
 def test_an_answer_counts_once(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
-    challenger.require_answer(challenge, proof, NEW, 101.0)
+    challenger.verify_proof(challenge, proof, NEW, 101.0)
     for now in (101.0, 150.0, 161.0):
         with pytest.raises(JoinRejected):
-            challenger.require_answer(challenge, proof, NEW, now)
+            challenger.verify_proof(challenge, proof, NEW, now)
 
 
 def test_a_wrong_answer_does_not_spoil_the_right_one(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="wrong"):
-        challenger.require_answer(challenge, bytes(32), NEW, 101.0)
-    challenger.require_answer(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
+        challenger.verify_proof(challenge, bytes(32), NEW, 101.0)
+    challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
 
 
 def test_a_challenge_expires(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="too old"):
-        challenger.require_answer(challenge, solve_challenge(KEY, challenge, NEW), NEW, 100.0 + CHALLENGE_TTL_SECONDS)
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 100.0 + CHALLENGE_TTL_SECONDS)
 
 
 @pytest.mark.parametrize(
@@ -90,52 +90,52 @@ def test_a_challenge_expires(challenger: JoinChallenger) -> None:
     [JoinCandidate("n5", NEW.address), JoinCandidate("n4", "6.6.6.6:8201"), JoinCandidate("n4", NEW.address, True)],
 )
 def test_an_answer_speaks_for_what_it_named(challenger: JoinChallenger, other: JoinCandidate) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
     with pytest.raises(JoinRejected, match="wrong"):
-        challenger.require_answer(challenge, proof, other, 101.0)
+        challenger.verify_proof(challenge, proof, other, 101.0)
 
 
 def test_a_challenge_is_for_one_node(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n5", 100.0)
+    challenge = challenger.issue_challenge("n5", 100.0)
     with pytest.raises(JoinFailed, match="another node"):
         solve_challenge(KEY, challenge, NEW)
     # Even a holder of the key cannot use it under another name.
     nonce = joining._read_challenge(challenger._salts[0].aead, challenge)[0]
     with pytest.raises(JoinRejected, match="wrong"):
-        challenger.require_answer(challenge, joining._proof(nonce, NEW), NEW, 101.0)
+        challenger.verify_proof(challenge, joining._proof(nonce, NEW), NEW, 101.0)
 
 
 def test_another_node_or_a_restarted_one_does_not_take_it(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
     restarted = JoinChallenger(KEY)
-    restarted.challenge("n4", 100.0)
+    restarted.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected, match="not one of this node"):
-        restarted.require_answer(challenge, proof, NEW, 101.0)
+        restarted.verify_proof(challenge, proof, NEW, 101.0)
 
 
 @given(st.integers(0, 10_000), st.integers(1, 255))
 @settings(max_examples=60)
 def test_a_changed_challenge_is_refused_by_both(at: int, change: int) -> None:
     challenger = JoinChallenger(KEY)
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
     changed = bytearray(challenge)
     changed[at % len(changed)] ^= change
     with pytest.raises(JoinFailed):
         solve_challenge(KEY, bytes(changed), NEW)
     with pytest.raises(JoinRejected):
-        challenger.require_answer(bytes(changed), proof, NEW, 101.0)
+        challenger.verify_proof(bytes(changed), proof, NEW, 101.0)
 
 
 @given(st.binary(max_size=2000), st.binary(max_size=64))
 @settings(max_examples=60)
 def test_garbage_is_refused(challenge: bytes, proof: bytes) -> None:
     challenger = JoinChallenger(KEY)
-    challenger.challenge("n4", 100.0)
+    challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinRejected):
-        challenger.require_answer(challenge, proof, NEW, 101.0)
+        challenger.verify_proof(challenge, proof, NEW, 101.0)
     with pytest.raises(JoinFailed):
         solve_challenge(KEY, challenge, NEW)
     with pytest.raises(JoinFailed):
@@ -143,7 +143,7 @@ def test_garbage_is_refused(challenge: bytes, proof: bytes) -> None:
 
 
 def test_a_grant_answers_one_challenge_of_one_node(challenger: JoinChallenger) -> None:
-    challenge, later = challenger.challenge("n4", 100.0), challenger.challenge("n4", 100.0)
+    challenge, later = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
     sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
     for said, who in ((later, NEW), (challenge, JoinCandidate("n5", NEW.address))):
         with pytest.raises(JoinFailed):
@@ -151,26 +151,26 @@ def test_a_grant_answers_one_challenge_of_one_node(challenger: JoinChallenger) -
 
 
 def test_a_challenge_is_no_grant_and_no_proof(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed):
         open_grant(KEY, challenge, challenge, NEW)
 
 
 def test_a_flood_of_challenges_takes_no_memory_and_keeps_nobody_out(challenger: JoinChallenger, monkeypatch) -> None:
     monkeypatch.setattr(joining, "CHALLENGES_PER_SALT_MAX", 3000)
-    honest = challenger.challenge("n4", 100.0)
-    assert len({challenger.challenge("n4", 100.0) for _ in range(4000)}) == 4000
+    honest = challenger.issue_challenge("n4", 100.0)
+    assert len({challenger.issue_challenge("n4", 100.0) for _ in range(4000)}) == 4000
     assert not challenger._answered
     assert len(challenger._salts) == 2
-    challenger.require_answer(honest, solve_challenge(KEY, honest, NEW), NEW, 130.0)
+    challenger.verify_proof(honest, solve_challenge(KEY, honest, NEW), NEW, 130.0)
 
 
 def test_what_was_answered_is_remembered_in_bounds(challenger: JoinChallenger, monkeypatch) -> None:
     monkeypatch.setattr(joining, "SOLVED_CHALLENGES_MAX", 3)
 
     def join(now: float) -> None:
-        challenge = challenger.challenge("n4", now)
-        challenger.require_answer(challenge, solve_challenge(KEY, challenge, NEW), NEW, now)
+        challenge = challenger.issue_challenge("n4", now)
+        challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, now)
 
     for _ in range(3):
         join(100.0)
@@ -181,13 +181,13 @@ def test_what_was_answered_is_remembered_in_bounds(challenger: JoinChallenger, m
 
 
 def test_a_sealed_node_makes_nothing(challenger: JoinChallenger) -> None:
-    challenge = challenger.challenge("n4", 100.0)
+    challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
     challenger.wipe()
     with pytest.raises(JoinRejected):
-        challenger.require_answer(challenge, proof, NEW, 101.0)
+        challenger.verify_proof(challenge, proof, NEW, 101.0)
     with pytest.raises(JoinRejected, match="sealed"):
-        challenger.challenge("n4", 101.0)
+        challenger.issue_challenge("n4", 101.0)
     assert len(KEY) == 32  # the caller's own copy is the caller's
 
 

@@ -207,11 +207,11 @@ def test_rewriting_changes_nothing(tmp_path: Path) -> None:
 def test_segments_are_forgotten_whole_and_in_order(tmp_path: Path) -> None:
     journal = write(tmp_path, [b"x" * 1500] * 9)
     firsts = [int(path.stem) for path in segments(tmp_path)]
-    assert journal.forget_before(firsts[1] - 1) == []
-    for path in journal.forget_before(firsts[2] + 1):
+    assert journal.drop_segments_before(firsts[1] - 1) == []
+    for path in journal.drop_segments_before(firsts[2] + 1):
         path.unlink()
     assert journal.first_index == firsts[2]
-    assert len(journal.forget_before(10**9)) == len(firsts) - 3
+    assert len(journal.drop_segments_before(10**9)) == len(firsts) - 3
     journal.append(10, 1, b"next")
     journal.sync()
     assert journal.last_index == 10

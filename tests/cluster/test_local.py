@@ -199,7 +199,7 @@ async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, m
     ]
     refused = [proposal.acknowledged for proposal in log._waiting]
     log._next_index = 5
-    log._round()
+    log._run_sync_round()
     for one in refused:
         with pytest.raises(ProposalDiskFull):
             await one

@@ -119,7 +119,7 @@ async def test_it_never_writes(tmp_path: Path, writer: Writer) -> None:
         await mirror.log.propose(b"")
     with pytest.raises(NotActive):
         await mirror.barrier.put_plain({"core/seal-x": b"x"})
-    assert not await mirror.log.until_applied(1, 0.02)
+    assert not await mirror.log.wait_until_applied(1, 0.02)
     writer.do("put 1")
-    assert await mirror.log.until_applied(1, 5)
+    assert await mirror.log.wait_until_applied(1, 5)
     await mirror.close()

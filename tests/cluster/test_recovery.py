@@ -70,13 +70,13 @@ def test_one_process_at_a_time(tmp_path: Path) -> None:
 
 def test_markers(tmp_path: Path) -> None:
     folder = StoreDirectory(tmp_path)
-    assert folder.marker() is None
-    folder.mark(is_clean=True)
-    assert folder.marker() == StateMarker(read_boot_id(), is_clean=True)
+    assert folder.read_marker() is None
+    folder.write_marker(is_clean=True)
+    assert folder.read_marker() == StateMarker(read_boot_id(), is_clean=True)
     for nonsense in (b"", b"{}", b"[]", b"\xff", b'{"boot": 1'):
         (tmp_path / "state").write_bytes(nonsense)
-        assert folder.marker() == StateMarker("", is_clean=False)
+        assert folder.read_marker() == StateMarker("", is_clean=False)
     (tmp_path / "state").write_text('{"boot": "x", "is_clean": true, "format": 2}')
     with pytest.raises(StoreCorrupt, match="newer"):
-        folder.marker()
+        folder.read_marker()
     folder.unlock()

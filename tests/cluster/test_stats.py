@@ -9,13 +9,13 @@ from strongroom_cluster.stats import RING_SIZE, ObservationRing
 
 def test_a_ring_counts_all_and_keeps_the_newest() -> None:
     ring = ObservationRing()
-    assert ring.newest(5) == []
+    assert ring.get_latest(5) == []
     for number in range(3 * RING_SIZE):
         ring.observe(float(number))
     assert (ring.count, ring.total) == (3 * RING_SIZE, sum(range(3 * RING_SIZE)))
-    assert ring.newest(2) == [3 * RING_SIZE - 2, 3 * RING_SIZE - 1]
-    assert ring.newest(10 * RING_SIZE) == list(range(2 * RING_SIZE, 3 * RING_SIZE))
-    assert ring.newest(0) == []
+    assert ring.get_latest(2) == [3 * RING_SIZE - 2, 3 * RING_SIZE - 1]
+    assert ring.get_latest(10 * RING_SIZE) == list(range(2 * RING_SIZE, 3 * RING_SIZE))
+    assert ring.get_latest(0) == []
 
 
 def test_an_observation_is_cheap() -> None:

@@ -123,7 +123,7 @@ async def test_after_power_loss_the_live_store_is_rebuilt(tmp_path: Path) -> Non
     store = await opened(tmp_path / "a", checkpoint_bytes_min=10_000)
     for number in range(40):
         await put(store, (f"{number}", bytes(500)))
-    store._files.checkpointer.begin()
+    store._files.checkpointer.start_checkpoint()
     await until(lambda: store._files.checkpointer._running is None)
     assert list_checkpoints(tmp_path / "a")
     await put(store, ("after", b"checkpoint"))

@@ -6,7 +6,7 @@ from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNCS_REMEMBERED, Sy
 def noted(*seconds: float) -> SyncSpeed:
     pace = SyncSpeed()
     for each in seconds:
-        pace.note(each)
+        pace.record_sync(each)
     return pace
 
 
@@ -27,5 +27,5 @@ def test_a_disk_that_stalls() -> None:
     pace = noted(*[0.0003] * SYNCS_REMEMBERED, 0.3, 0.3)
     assert pace.is_slow
     for _ in range(SYNCS_REMEMBERED):
-        pace.note(0.0003)
+        pace.record_sync(0.0003)
     assert not pace.is_slow

@@ -21,14 +21,14 @@ def test_nothing_is_said_before_all_is_there(leads, lead) -> None:
     expected = {}
     for at, (step, commands) in enumerate(leads):
         term, index = term + step, index + 1
-        machine.begin(index, term)
+        machine.apply_noop(index, term)
         if at == min(lead, len(leads) - 2):
             sent_in = term
             expected = {request: [] for request in REQUESTS}
             for request in REQUESTS:
-                machine.traces.follow(request, term)
+                machine.traces.start_trace(request, term)
         for request in expected:
-            assert machine.traces.found(request) == (expected[request] if term > sent_in else None)
+            assert machine.traces.find_writes(request) == (expected[request] if term > sent_in else None)
         if sent_in and term > sent_in:
             return
         for transactions in commands:
@@ -42,7 +42,7 @@ def test_nothing_is_said_before_all_is_there(leads, lead) -> None:
                     if sent_in:
                         expected[request].append(TracedWrite(index, keys))
             machine.apply(index, term, encode_write(operations))
-            assert all(machine.traces.found(request) is None for request in REQUESTS)
+            assert all(machine.traces.find_writes(request) is None for request in REQUESTS)
     raise AssertionError("no later lead")
 
 
@@ -50,21 +50,21 @@ def test_a_signature_leaves_nothing_in_the_store() -> None:
     signed, plain = StateMachine(InmemBackend()), StateMachine(InmemBackend())
     signed.apply(1, 1, encode_write([(b"k", b"v"), build_request_tag("a", 1)]))
     plain.apply(1, 1, encode_write([(b"k", b"v")]))
-    assert list(signed.backend.moment().items()) == list(plain.backend.moment().items())
+    assert list(signed.backend.open_read_view().items()) == list(plain.backend.open_read_view().items())
 
 
 def test_who_has_missed_entries_says_nothing() -> None:
     machine = StateMachine(InmemBackend())
-    machine.traces.follow("a", 1)
+    machine.traces.start_trace("a", 1)
     machine.reload()  # another node's state was installed
-    machine.begin(1, 2)
-    assert machine.traces.found("a") is None
+    machine.apply_noop(1, 2)
+    assert machine.traces.find_writes("a") is None
 
 
 def test_what_nobody_waits_for_is_not_kept() -> None:
     machine = StateMachine(InmemBackend())
-    machine.traces.follow("a", 1)
-    machine.traces.forget("a")
+    machine.traces.start_trace("a", 1)
+    machine.traces.stop_trace("a")
     machine.apply(1, 1, encode_write([(b"k", b"v"), build_request_tag("a", 1)]))
-    machine.begin(2, 2)
-    assert machine.traces.found("a") is None
+    machine.apply_noop(2, 2)
+    assert machine.traces.find_writes("a") is None

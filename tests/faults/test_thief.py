@@ -52,7 +52,7 @@ class Loot:
         backend = LMDBBackend(folder / "store", read_only=True)
         kept = list(records(folder, backend))
         barrier = Barrier(backend, None)
-        self.seal = ShamirSeal().keyed(combine_shares([decode_share(each) for each in cluster.shares[:2]], 2))
+        self.seal = ShamirSeal().with_key(combine_shares([decode_share(each) for each in cluster.shares[:2]], 2))
         barrier.unseal(self.root_of(barrier.get_plain(ROOT_KEY_PATH)))
         self.thief = Thief(barrier)
         self.thief.learn(kept)
@@ -134,7 +134,7 @@ class Loot:
 
 def records(folder: Path, backend: LMDBBackend):
     """Every record that a folder holds, also those that were replaced and are in its journal."""
-    seek = backend.seeker()
+    seek = backend.create_seeker()
     key = b""
     while (found := seek(key)) is not None:
         yield found, backend.get(found)

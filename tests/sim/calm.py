@@ -15,7 +15,9 @@ def calm(nodes: int = 3, seed: int = 1, **changed: object) -> World:
 def leader(world: World, among: list[str] | None = None):
     names = among or list(world.nodes)
     settled = [
-        world.nodes[name].core for name in names if world.nodes[name].core and world.nodes[name].core.raft.is_settled
+        world.nodes[name].core
+        for name in names
+        if world.nodes[name].core and world.nodes[name].core.raft.is_established_leader
     ]
     return max(settled, key=lambda core: core.raft.term, default=None)
 

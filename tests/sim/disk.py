@@ -114,7 +114,7 @@ class SimDisk:
         self.lost |= {index: term for _, index, term in self.entries[at:]}
         del self.entries[at:]
 
-    def forget_before(self, index: int) -> None:
+    def drop_segments_before(self, index: int) -> None:
         gone = min(max(0, index - self.first_index), len(self.entries))
         del self.entries[:gone]
         self.first_index += gone
@@ -245,7 +245,7 @@ class SimStages:
     def open(self, stage: bytes) -> Reader:
         return Reader(0, 0, self._machine.disk.stages[stage])
 
-    def keep(self, stages: set[bytes]) -> None:
+    def delete_except(self, stages: set[bytes]) -> None:
         disk = self._machine.disk
         disk.stages = {stage: image for stage, image in disk.stages.items() if stage in stages}
 

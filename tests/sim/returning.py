@@ -34,7 +34,7 @@ class ReturningLeader(World):
 
     def leads(self, name: str) -> bool:
         core = self.nodes[name].core
-        return core is not None and core.raft.is_settled
+        return core is not None and core.raft.is_established_leader
 
     def isolate(self, *names: str) -> None:
         others = set(self.nodes) - set(names)
@@ -63,7 +63,7 @@ class ReturningLeader(World):
         self.run_for(1.0)
         core = self.nodes[second].core
         assert core is not None
-        core.transfer(first)
+        core.start_leadership_transfer(first)
         assert self.run_for(2, lambda: self.leads(first)), "the transfer did not happen"
         self.run_for(0.2)
         third = next(name for name in self.nodes if name not in {first, slow})

@@ -195,8 +195,8 @@ class SimNode:
             self.core.bootstrap(bootstrap)
         for other in self.world.nodes.values():
             if other is not self and other.core is not None and self.world.is_linked(self.name, other.name):
-                self.core.connected(other.name)
-                other.guard(lambda other=other: other.core.connected(self.name))
+                self.core.on_connected(other.name)
+                other.guard(lambda other=other: other.core.on_connected(self.name))
         self.guard(self._tick)
 
     def crash(self, *, is_power_cut: bool) -> None:
@@ -212,7 +212,7 @@ class SimNode:
         self.world.forget(self)
         for other in self.world.nodes.values():
             if other.core is not None:
-                other.guard(lambda other=other: other.core.disconnected(self.name))
+                other.guard(lambda other=other: other.core.on_disconnected(self.name))
         self.world.check_promises()
 
     def note_found(self, journal: RaftJournal) -> None:
@@ -255,7 +255,7 @@ class SimNode:
 
     def _tick(self) -> None:
         assert self.core is not None
-        self.core.note_free(0 if "low" in self.full else 1 << 40)
+        self.core.record_free_space(0 if "low" in self.full else 1 << 40)
         self._pump()
         self.later(TIMINGS.tick_seconds, self._tick)
 
@@ -268,7 +268,7 @@ class SimNode:
         if core.raft.is_leader:
             self.world.note_leader(core.raft.term, self.name)
         self._note_commit()
-        work = core.next_write()
+        work = core.take_next_write()
         if work is not None:
             self._work = work
             plan, rng = self.world.plan, self.world.rng
@@ -281,7 +281,7 @@ class SimNode:
         work, self._work = self._work, None
         has_truncated = any(isinstance(step, int) for step in work.steps)
         core.journal.write(work)
-        core.synced()
+        core.on_synced()
         self.note_found(core.journal)
         for index, stage in core.journal.restores:
             if stage not in self.disk.stages and index > self.machine.applied_index:
@@ -485,8 +485,8 @@ class World:
                 self.history.operations.append(operation)
                 self.counts["reads"] += 1
 
-        node.guard(lambda: node.core is not None and node.core.read(answer))
-        node.later(self.rng.uniform(0, 0.0002), lambda: node.core is not None and node.core.ask())
+        node.guard(lambda: node.core is not None and node.core.request_read_index(answer))
+        node.later(self.rng.uniform(0, 0.0002), lambda: node.core is not None and node.core.send_read_requests())
 
     # Trouble
 
@@ -531,7 +531,7 @@ class World:
 
     def _relink(self, node: SimNode, other: str, linked: bool) -> None:
         if node.core is not None:
-            (node.core.connected if linked else node.core.disconnected)(other)
+            (node.core.on_connected if linked else node.core.on_disconnected)(other)
 
     def dial(self) -> None:
         """A node calls another one, which may not know it as a member; as it does all the time."""
@@ -556,7 +556,7 @@ class World:
             members = core.configuration.members
             try:
                 if rng.random() < self.plan.transfers:
-                    core.transfer(rng.choice([None, name]))
+                    core.start_leadership_transfer(rng.choice([None, name]))
                 elif name in members.learners and rng.random() < 0.8:
                     core.change_members(members.with_voter(name), self.changed)
                 elif name in members:
@@ -622,7 +622,7 @@ class World:
         if node.core is not None:
             node.machine.checkpoint = node.machine.image()
             if self.rng.random() < 0.7:
-                node.disk.forget_before(max(1, node.machine.applied_index - self.plan.trailing // 2))
+                node.disk.drop_segments_before(max(1, node.machine.applied_index - self.plan.trailing // 2))
 
     def _every(self, mean: float, step: Callable[[], None]) -> None:
         def again() -> None:
@@ -665,7 +665,7 @@ class World:
         for node in self.nodes.values():
             for other in self.nodes:
                 if other != node.name and node.core is not None:
-                    node.core.connected(other)
+                    node.core.on_connected(other)
         self._await_calm()
         if len(self.nodes) > 1:
             for _ in range(50):
@@ -696,7 +696,7 @@ class World:
             node.name,
             core.raft.term,
             core.raft.leader,
-            core.raft.is_settled,
+            core.raft.is_established_leader,
             core.raft.applied_index,
             core.raft.commit_index,
             core.journal.durable_index,
@@ -705,8 +705,10 @@ class World:
         )
 
     def _is_calm(self) -> bool:
-        settled = [node.core for node in self.nodes.values() if node.core is not None and node.core.raft.is_settled]
-        if len(settled) != 1 or settled[0].restoration.is_under_way:
+        settled = [
+            node.core for node in self.nodes.values() if node.core is not None and node.core.raft.is_established_leader
+        ]
+        if len(settled) != 1 or settled[0].restoration.is_in_progress:
             return False
         leader = settled[0]
         followers = [self.nodes[name].core for name in leader.configuration.members.addresses]
@@ -721,7 +723,9 @@ class World:
             self.check_promises()
             self.history.check()
             return
-        leader = next(node for node in self.nodes.values() if node.core is not None and node.core.raft.is_settled)
+        leader = next(
+            node for node in self.nodes.values() if node.core is not None and node.core.raft.is_established_leader
+        )
         assert leader.core is not None
         for index, (register, value) in self.acknowledged.items():
             data = self._applied.get(index)
@@ -755,8 +759,8 @@ class World:
             assert core is not None
             if core.journal.acknowledged.is_missing:
                 raise Violation(f"{name} has all that {leader.name} has, and waits for more")
-            core.read(lambda index, name=name: answered.add(name) if index is not None else None)
-            core.ask()
+            core.request_read_index(lambda index, name=name: answered.add(name) if index is not None else None)
+            core.send_read_requests()
         self.run_for(1.0)
         if silent := leader.configuration.members.addresses.keys() - answered:
             raise Violation(f"{silent} are healthy and do not answer")

@@ -44,7 +44,7 @@ class HeldLog:
         for operations, committed in batch:
             index = self.machine.applied_index + 1
             self.machine.apply(index, 1, encode_write(operations))
-            committed.settle(index)
+            committed.resolve(index)
 
     def fail(self) -> None:
         self.failure = CommitUnknown("disk gone")
@@ -71,7 +71,7 @@ class Vault:
 
     def records(self) -> dict[bytes, bytes]:
         """Everything stored."""
-        return dict(self.backend.moment().items())
+        return dict(self.backend.open_read_view().items())
 
     def put_back(self, records: dict[bytes, bytes]) -> None:
         """Another store takes the place of this one, behind the barrier's back."""

@@ -96,7 +96,7 @@ def test_an_overlay_settles_only_what_its_writer_laid(steps: list[tuple[bytes, b
         if settles == 2:
             overlay.seek(b"")  # begins to keep an order
         if settles == 1:
-            overlay.settle([key for key, *_ in steps], number // 2)
+            overlay.remove_writer([key for key, *_ in steps], number // 2)
             model = {k: kept for k, kept in model.items() if kept[0] != number // 2}
         assert overlay.values == {k: kept[1] for k, kept in model.items()}
         assert overlay.seek(b"\x00") == min(overlay.values, default=None)

@@ -119,7 +119,7 @@ async def test_of_two_writes_with_one_index_the_later_one_counts(vault: Any) -> 
     index = log.machine.applied_index + 1
     log.machine.apply(index, 1, encode_write([operation for operations, _ in queue for operation in operations]))
     for _, committed in queue:
-        committed.settle(index)
+        committed.resolve(index)
     assert view.get_checked("k", int) == 3
 
 
@@ -190,7 +190,7 @@ async def test_a_table_decodes_what_changed(vault: Any) -> None:
     assert decoded == [b"w"]
     assert {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)} == {"007", "008"}
     assert after["007"] == (0, view.index_of("t/007"), "w")
-    vault.barrier.replaced()  # what has the same index may be another record now
+    vault.barrier.on_store_replaced()  # what has the same index may be another record now
     assert len(view.table("t/", decode, after)) == len(decoded) - 1 == 299
 
 

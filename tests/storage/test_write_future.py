@@ -10,15 +10,15 @@ from strongroom_storage.write_future import WriteFuture
 async def test_settling_calls_back_in_order_and_wakes() -> None:
     ticket = WriteFuture()
     heard: list[int] = []
-    ticket.on_settled(lambda: heard.append(1))
-    ticket.on_settled(lambda: heard.append(2))
+    ticket.add_done_callback(lambda: heard.append(1))
+    ticket.add_done_callback(lambda: heard.append(2))
     with pytest.raises(asyncio.InvalidStateError):
         ticket.result()
-    asyncio.get_running_loop().call_soon(ticket.settle, 7)
+    asyncio.get_running_loop().call_soon(ticket.resolve, 7)
     assert await ticket == 7
     assert heard == [1, 2]
     assert await ticket == ticket.result() == 7
-    ticket.on_settled(lambda: heard.append(3))
+    ticket.add_done_callback(lambda: heard.append(3))
     assert heard == [1, 2, 3]
 
 
@@ -40,7 +40,7 @@ async def test_a_cancelled_wait_leaves_the_others() -> None:
     first.cancel()
     with pytest.raises(asyncio.CancelledError):
         await first
-    ticket.settle(3)
+    ticket.resolve(3)
     assert await second == 3
 
 

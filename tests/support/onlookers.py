@@ -51,7 +51,7 @@ class Copied(Mapped):
 
     def _copy(self) -> InmemBackend:
         copy = InmemBackend()
-        copy.apply(self._original.run_records(b"")(1 << 30))
+        copy.apply(self._original.scan_records(b"")(1 << 30))
         return copy
 
     def reopen(self) -> None:
@@ -67,7 +67,7 @@ class Onlooker:
         self.log = MirrorLog(backend, self._era, lambda: core.store.log.era)
         self.barrier = Barrier(backend, GroupCommit(self.log), core.now)
         self.log.on_applied.append(partial(self._follow, self.barrier.keys.refresh))
-        self.log.on_replaced.append(partial(self._follow, self.barrier.replaced))
+        self.log.on_replaced.append(partial(self._follow, self.barrier.on_store_replaced))
 
     async def start(self) -> "Onlooker":
         await self.log.read_index()
@@ -84,7 +84,7 @@ class Onlooker:
         try:
             take_up()
         except RootKeyInvalid:
-            self.barrier.keys.inherit(self._core.parts.barrier.keys.successor())
+            self.barrier.keys.import_root_key(self._core.parts.barrier.keys.export_root_key())
 
     async def forward(self, _peer, _address, _header, payload, _seconds):
         """As the core process answers its workers."""

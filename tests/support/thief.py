@@ -17,7 +17,7 @@ class Thief:
     def __init__(self, barrier: Barrier) -> None:
         """Take everything from an open barrier."""
         self.roots = {barrier.keys.root_key()}
-        self.keys = {term.key.reveal() for term in barrier.keys.required().terms}
+        self.keys = {term.key.reveal() for term in barrier.keys.require_keyring().terms}
 
     def learn(self, records: Iterable[tuple[bytes, bytes]]) -> None:
         """Open every keyring and every successor that the known keys open. Records are those of a store."""
@@ -45,7 +45,7 @@ class Thief:
     def _open_keyring(self, key: bytes, sealed: bytes) -> None:
         for root in tuple(self.roots):
             try:
-                self.keys |= {term.key.reveal() for term in Keyring.opened(root, key, sealed).terms}
+                self.keys |= {term.key.reveal() for term in Keyring.decrypt(root, key, sealed).terms}
             except (FrameInvalid, StoreCorrupt):
                 continue
 

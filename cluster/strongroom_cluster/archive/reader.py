@@ -39,7 +39,7 @@ class ArchiveReader:
         self._digests = {layout.META_FILE: hashlib.sha256(), layout.STATE_FILE: hashlib.sha256()}
         self._state_bytes = 0
 
-    def take(self, data: bytes) -> None:
+    def feed(self, data: bytes) -> None:
         """Process the next chunk. Raises ArchiveInvalid, or whatever `take_state` raises."""
         if self._inflate.eof and data:
             raise ArchiveInvalid("something follows the end of the snapshot")
@@ -56,7 +56,7 @@ class ArchiveReader:
             is_filled = len(plain) == _INFLATED_BYTES
 
     def _process_decompressed(self, plain: bytes) -> None:
-        for name, piece in self._tar.take(plain):
+        for name, piece in self._tar.feed(plain):
             digest = self._digests.get(name)
             if digest is not None:
                 digest.update(piece)
@@ -69,7 +69,7 @@ class ArchiveReader:
 
     def finish(self) -> ArchiveContents:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""
-        if not (self._inflate.eof and self._tar.is_whole):
+        if not (self._inflate.eof and self._tar.is_complete):
             raise ArchiveInvalid("the snapshot is cut short")
         sums = bytes(self._files[layout.SUMS_FILE])
         layout.verify_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})

@@ -57,7 +57,7 @@ class TarReader:
         self._padding = 0
         self._tail = 0
 
-    def take(self, data: bytes) -> Iterator[tuple[str, bytes]]:
+    def feed(self, data: bytes) -> Iterator[tuple[str, bytes]]:
         """Process a chunk and yield (file name, content chunk) pairs in order. Raises ArchiveInvalid."""
         buffer = self._buffer
         buffer += data
@@ -83,7 +83,7 @@ class TarReader:
                 self._begin(block)
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Return whether all required files and the end marker have been read."""
         return self.has_ended and not self._limits
 

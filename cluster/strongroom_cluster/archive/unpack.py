@@ -89,7 +89,7 @@ def unpack_archive(
     try:
         with file.open("rb") as opened:
             while data := opened.read(_CHUNK_BYTES):
-                reader.take(data)
+                reader.feed(data)
                 if is_stopping():
                     raise StagingRejected("the node stops")
         contents = reader.finish()
@@ -97,7 +97,7 @@ def unpack_archive(
         raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
     if contents.format > present.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
-    if not parser.is_whole or (parser.index, parser.term) != (contents.index, contents.term):
+    if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
         raise ArchiveInvalid(f"{layout.STATE_FILE} is cut short, or of another moment than {layout.META_FILE} says")
     keyring = _decrypt_keyring(draft.store.get, present.root_key)
     if keyring is None and not is_forced:
@@ -119,7 +119,7 @@ _COUNT_MAX: Final = 1 << 62
 def _stage_records(parser: SnapshotParser, draft: StageDraft, present: RestoreContext, data: bytes) -> None:
     """Validate and stage the records that `data` completes."""
     kept = []
-    for key, record in parser.take(data):
+    for key, record in parser.feed(data):
         if key.startswith(RESERVED):
             if key not in _COUNTERS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _COUNT_MAX:
                 raise ArchiveInvalid("the snapshot holds what this program does not know: it was made by a newer one")
@@ -145,7 +145,7 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
     if record is None or record[FLAGS_OFFSET] != FLAGS_ROOT:
         raise ArchiveInvalid("the snapshot holds no keyring: nobody could ever open it")
     try:
-        return Keyring.opened(root_key, KEYRING_KEY, record[BODY_OFFSET:])
+        return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])
     except FrameInvalid:
         return None
     except StoreCorrupt as error:

@@ -30,7 +30,7 @@ _FIRST: Final = b"\x01"  # keys from here on are not reserved
 
 
 class ArchiveWriter:
-    """An archive being written. `pieces` yields chunks at short intervals, so that clients do not time out.
+    """An archive being written. `iter_chunks` yields chunks at short intervals, so that clients do not time out.
 
     Tar stores a file's size before its content, so the state is read twice: first to measure it, then to send it.
     """
@@ -52,7 +52,7 @@ class ArchiveWriter:
         self._meter = StreamSizeCounter()
         self.state_bytes = 0
 
-    def pieces(self) -> Iterator[bytes]:
+    def iter_chunks(self) -> Iterator[bytes]:
         """Yield the gzipped tar in chunks. Raises StoreCorrupt if the view of the store is closed early."""
         yield _HEAD
         for _ in self._measure_state():

@@ -41,22 +41,22 @@ class ForwardLink(asyncio.Protocol):
 
     # Hooks for subclasses
 
-    def opened(self) -> None:
+    def on_open(self) -> None:
         """Handle a new connection whose peer is identified."""
 
-    def received(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         """Handle a frame. May raise ForwardFrameInvalid for a protocol violation."""
 
-    def refused(self, reason: str) -> None:
+    def on_rejected(self, reason: str) -> None:
         """Handle the rejection of the peer, just before the connection is closed."""
 
-    def closed(self) -> None:
-        """Handle a closed connection. `opened` may never have been called."""
+    def on_close(self) -> None:
+        """Handle a closed connection. `on_open` may never have been called."""
 
-    def unwritable(self) -> None:
+    def on_unwritable(self) -> None:
         """Handle a full write buffer."""
 
-    def writable(self) -> None:
+    def on_writable(self) -> None:
         """Handle a drained write buffer."""
 
     # Operations of both ends
@@ -76,17 +76,17 @@ class ForwardLink(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._flush)
         self._unsent.append(data)
 
-    def say(self, frame: Frame) -> None:
+    def send_frame(self, frame: Frame) -> None:
         """Send a frame. Raises ForwardFrameInvalid if it is too large."""
         self.send(encode(frame, self.reads))
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
         self._is_ended = True
         if self._transport is not None:
             self._transport.abort()
 
-    def finish(self) -> None:
+    def flush_and_close(self) -> None:
         """Close the connection after flushing pending frames."""
         self._flush()
         if self._transport is not None and not self._transport.is_closing():
@@ -118,7 +118,7 @@ class ForwardLink(asyncio.Protocol):
             handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
             handle.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
-        self.opened()
+        self.on_open()
 
     def data_received(self, data: bytes) -> None:
         """Parse and dispatch all complete frames."""
@@ -141,7 +141,7 @@ class ForwardLink(asyncio.Protocol):
                     at = end
                     continue
                 at = end
-                self.received(frame)
+                self.on_frame(frame)
         except ForwardFrameInvalid as error:
             self._reject_peer(str(error))
         if self._is_ended:
@@ -152,14 +152,14 @@ class ForwardLink(asyncio.Protocol):
     def pause_writing(self) -> None:
         """Mark the link as unwritable, because its write buffer is full."""
         self.is_writable = False
-        self.unwritable()
+        self.on_unwritable()
 
     def resume_writing(self) -> None:
         """Mark the link as writable again."""
         self.is_writable = True
-        self.writable()
+        self.on_writable()
 
-    def hold_reading(self, hold: bool) -> None:
+    def set_reading_paused(self, hold: bool) -> None:
         """Pause or resume reading from the peer."""
         transport = self._transport
         if transport is None or transport.is_closing() or transport.is_reading() is not hold:
@@ -174,8 +174,8 @@ class ForwardLink(asyncio.Protocol):
         self._transport = None
         self._is_ended = True
         self.is_writable = True
-        self.closed()
+        self.on_close()
 
     def _reject_peer(self, reason: str) -> None:
-        self.refused(reason)
-        self.end()
+        self.on_rejected(reason)
+        self.abort()

@@ -54,28 +54,28 @@ class ForwardReceiver:
         self._idle = asyncio.Event()
         self._idle.set()
 
-    def make_link(self) -> asyncio.Protocol:
+    def create_link(self) -> asyncio.Protocol:
         """Create the receiving end of a connection that the cluster listener has authenticated."""
         return _ReceiverLink(self)
 
-    def keep_members(self) -> None:
+    def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
         for link in list(self._links):
             if not self.is_member(link.peer):
-                link.end()
+                link.abort()
 
     def renew(self, credentials: NodeCredentials) -> None:
         """Drain and close the connections of peers whose CA is no longer trusted. They may reconnect."""
         for link in self._links:
             if not link.is_trusted(credentials.trusted):
-                link.leave()
-                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.end)
+                link.announce_shutdown()
+                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Announce shutdown, let running requests finish within the grace period, then close. Idempotent."""
         self.is_leaving = True
         for link in list(self._links):
-            link.leave()
+            link.announce_shutdown()
         try:
             async with asyncio.timeout(grace_seconds):
                 await self._idle.wait()
@@ -83,15 +83,15 @@ class ForwardReceiver:
             _log.warning("forwarded requests cut off", running=self.running)
         for link in list(self._links):
             if link.is_idle:
-                link.finish()
+                link.flush_and_close()
             else:
-                link.end()
+                link.abort()
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def own(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
+    def start_task(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
         """Run `work` as a task that `close` cancels."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
@@ -100,22 +100,22 @@ class ForwardReceiver:
 
     # Called by links
 
-    def opened(self, link: "_ReceiverLink") -> None:
+    def register_link(self, link: "_ReceiverLink") -> None:
         """Register and welcome an authenticated link, or reject it."""
         of_peer = [other for other in self._links if other.peer == link.peer]
         if self.is_leaving or not self.is_member(link.peer) or len(of_peer) >= LINKS_PER_PEER_MAX:
             if not self.is_leaving:
-                self.refusals.refuse("no member of this cluster, or too many connections of it", link.peer)
-            link.end()
+                self.refusals.report_rejection("no member of this cluster, or too many connections of it", link.peer)
+            link.abort()
             return
         self._links.add(link)
-        link.say(WelcomeFrame(VERSION))
+        link.send_frame(WelcomeFrame(VERSION))
 
-    def closed(self, link: "_ReceiverLink") -> None:
+    def unregister_link(self, link: "_ReceiverLink") -> None:
         """Unregister a closed link."""
         self._links.discard(link)
 
-    def begin(self, size: int) -> bool:
+    def reserve_capacity(self, size: int) -> bool:
         """Reserve capacity for a request of `size` bytes. Return False if there is none."""
         if self.running >= RUNNING_MAX or (self.running and self.running_bytes + size > RUNNING_BYTES_MAX):
             return False
@@ -124,7 +124,7 @@ class ForwardReceiver:
         self._idle.clear()
         return True
 
-    def done(self, size: int) -> None:
+    def release_capacity(self, size: int) -> None:
         """Release the capacity of a finished request."""
         self.running -= 1
         self.running_bytes -= size
@@ -147,35 +147,35 @@ class _ReceiverLink(ForwardLink):
         """Return whether no request from this peer is running."""
         return not self._running
 
-    def leave(self) -> None:
+    def announce_shutdown(self) -> None:
         """Stop accepting requests, and send the peer the number of the last one accepted."""
         if not self._is_leaving:
             self._is_leaving = True
-            self.say(ShutdownFrame(self._last))
+            self.send_frame(ShutdownFrame(self._last))
 
-    def opened(self) -> None:
+    def on_open(self) -> None:
         """Register with the receiver."""
-        self._owner.opened(self)
+        self._owner.register_link(self)
 
-    def refused(self, reason: str) -> None:
+    def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.refusals.refuse(reason, self.peer or self.where)
+        self._owner.refusals.report_rejection(reason, self.peer or self.where)
 
-    def closed(self) -> None:
+    def on_close(self) -> None:
         """Unregister from the receiver and cancel this link's requests."""
-        self._owner.closed(self)
+        self._owner.unregister_link(self)
         for task in self._running.values():
             task.cancel()
 
-    def unwritable(self) -> None:
+    def on_unwritable(self) -> None:
         """Stop reading requests while the peer is not reading responses."""
-        self.hold_reading(True)
+        self.set_reading_paused(True)
 
-    def writable(self) -> None:
+    def on_writable(self) -> None:
         """Resume reading requests."""
-        self.hold_reading(False)
+        self.set_reading_paused(False)
 
-    def received(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         """Start or cancel a request."""
         match frame:
             case RequestFrame():
@@ -195,17 +195,17 @@ class _ReceiverLink(ForwardLink):
             return  # the Leave frame has already told the peer
         self._last = ask.number
         if not owner.is_member(self.peer):
-            self.say(RejectFrame(ask.number, "this node is no member of the cluster any more"))
-        elif not owner.begin(len(ask.payload)):
-            self.say(RejectFrame(ask.number, "the active node is busy"))
+            self.send_frame(RejectFrame(ask.number, "this node is no member of the cluster any more"))
+        elif not owner.reserve_capacity(len(ask.payload)):
+            self.send_frame(RejectFrame(ask.number, "the active node is busy"))
         else:
-            task = owner.own(self._handle_request(ask))
+            task = owner.start_task(self._handle_request(ask))
             self._running[ask.number] = task
             task.add_done_callback(lambda _: self._finish_request(ask.number, len(ask.payload)))
 
     def _finish_request(self, number: int, size: int) -> None:
         self._running.pop(number, None)
-        self._owner.done(size)
+        self._owner.release_capacity(size)
 
     async def _handle_request(self, ask: RequestFrame) -> None:
         patience = min(ask.patience_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)

@@ -58,11 +58,11 @@ class ForwardSender:
                 link.retire()
 
     @property
-    def flight(self) -> int:
+    def in_flight_count(self) -> int:
         """Return the number of requests in flight."""
         return self._flight.count
 
-    def prepare(self, peer: str, address: str) -> None:
+    def preconnect(self, peer: str, address: str) -> None:
         """Connect to a newly known active node ahead of the first request."""
         if not self._is_closed and self._find_usable_link((peer, address)) is None:
             self._dial((peer, address))
@@ -79,25 +79,25 @@ class ForwardSender:
         begun = asyncio.get_running_loop().time()
         try:
             async with asyncio.timeout(patience_seconds):
-                await self._flight.enter(len(payload))
+                await self._flight.acquire(len(payload))
                 try:
                     ready = await self._acquire_link((peer, address))
                     left = patience_seconds - (asyncio.get_running_loop().time() - begun)
-                    asked = ready.ask(header, payload, max(1, int(left * 1000)))
+                    asked = ready.send_request(header, payload, max(1, int(left * 1000)))
                     link = ready
-                    return await link.answer(asked)
+                    return await link.wait_for_response(asked)
                 finally:
-                    self._flight.leave(len(payload))
+                    self._flight.release(len(payload))
         except TimeoutError:
             if link is None:
                 raise ForwardRejected("the request could not be sent to the active node in time") from None
             raise ForwardOutcomeUnknown("the active node did not answer in time") from None
 
-    def abandon(self, peer: str) -> None:
+    def abandon_peer(self, peer: str) -> None:
         """Close the links to a former active node. Its pending requests fail with ForwardOutcomeUnknown."""
         for link in list(self._open):
             if link.peer == peer:
-                link.end()
+                link.abort()
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Stop sending, wait up to the grace period for responses, then close all connections. Idempotent.
@@ -106,12 +106,12 @@ class ForwardSender:
         """
         self._is_closed = True
         if grace_seconds:
-            await self._flight.until_empty(grace_seconds)
+            await self._flight.wait_until_empty(grace_seconds)
         dials = list(self._dials.values())
         for dial in dials:
             dial.cancel()
         for link in list(self._open):
-            link.end()
+            link.abort()
         await asyncio.gather(*dials, return_exceptions=True)
 
     # Connecting
@@ -133,7 +133,7 @@ class ForwardSender:
             if dial.exception() is not None:
                 raise ForwardRejected("the active node cannot be reached") from dial.exception()
             link = dial.result()
-        await link.until_writable()
+        await link.wait_until_writable()
         return link
 
     def _find_usable_link(self, target: tuple[str, str]) -> "_SenderLink | None":
@@ -153,7 +153,7 @@ class ForwardSender:
             return
         error = dial.exception()
         if isinstance(error, ssl.SSLError | CertificateInvalid):
-            self.refusals.refuse(str(error), target[0])
+            self.refusals.report_rejection(str(error), target[0])
         elif error is None:
             # A link to another node may have opened just now, for a request that has not been sent yet.
             for other in [other for other in self._links if other == target or other not in self._wanted]:
@@ -165,9 +165,9 @@ class ForwardSender:
         try:
             async with asyncio.timeout(self._connect_seconds_max):
                 await self._connect(link, target)
-                await link.until_welcome()
+                await link.wait_for_welcome()
         except BaseException:
-            link.end()
+            link.abort()
             raise
         return link
 
@@ -181,11 +181,11 @@ class ForwardSender:
 
     # Called by links
 
-    def opened(self, link: "_SenderLink") -> None:
+    def register_link(self, link: "_SenderLink") -> None:
         """Register an authenticated link."""
         self._open.add(link)
 
-    def closed(self, link: "_SenderLink") -> None:
+    def unregister_link(self, link: "_SenderLink") -> None:
         """Unregister a closed link."""
         self._open.discard(link)
         self._links = {target: other for target, other in self._links.items() if other is not link}
@@ -224,19 +224,19 @@ class _SenderLink(ForwardLink):
         """Stop using the link, and close it once no request is pending."""
         self._is_retired = True
         if not self._asked:
-            self.finish()
+            self.flush_and_close()
 
-    async def until_welcome(self) -> None:
+    async def wait_for_welcome(self) -> None:
         """Wait until the peer accepts requests. Raises ConnectionResetError if it closes the link instead."""
         await self._welcome.wait()
         if not self.is_usable:
             raise ConnectionResetError("the other side ended the connection at once")
 
-    async def until_writable(self) -> None:
+    async def wait_until_writable(self) -> None:
         """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
-    def ask(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
+    def send_request(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
         """Send a request and return its number. Raises ForwardRejected if it was not sent."""
         if not self.is_usable:
             raise ForwardRejected("the connection to the active node has just ended")
@@ -250,43 +250,43 @@ class _SenderLink(ForwardLink):
         self.send(data)
         return number
 
-    async def answer(self, number: int) -> ForwardedResponse:
+    async def wait_for_response(self, number: int) -> ForwardedResponse:
         """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
         answered = self._asked[number]
         try:
             return await answered
         finally:
             if self._asked.pop(number, None) is not None and self.is_open:
-                self.say(CancelFrame(number))
+                self.send_frame(CancelFrame(number))
             if self._is_retired and not self._asked:
-                self.finish()
+                self.flush_and_close()
 
     # Called by the connection
 
-    def opened(self) -> None:
+    def on_open(self) -> None:
         """Register with the sender."""
-        self._owner.opened(self)
+        self._owner.register_link(self)
 
-    def refused(self, reason: str) -> None:
+    def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.refusals.refuse(reason, self.peer or self.where)
+        self._owner.refusals.report_rejection(reason, self.peer or self.where)
 
-    def closed(self) -> None:
+    def on_close(self) -> None:
         """Wake all waiters, and fail pending requests with ForwardOutcomeUnknown."""
         self._welcome.set()
         self._writable.set()
-        self._owner.closed(self)
+        self._owner.unregister_link(self)
         self._fail_requests_above(0, ForwardOutcomeUnknown("the connection to the active node was lost"))
 
-    def unwritable(self) -> None:
+    def on_unwritable(self) -> None:
         """Block new requests until the peer reads again."""
         self._writable.clear()
 
-    def writable(self) -> None:
+    def on_writable(self) -> None:
         """Unblock waiting requests."""
         self._writable.set()
 
-    def received(self, frame: Frame) -> None:
+    def on_frame(self, frame: Frame) -> None:
         """Dispatch a frame. A response that arrives after its waiter has gone is dropped."""
         match frame:
             case WelcomeFrame(version):
@@ -299,7 +299,7 @@ class _SenderLink(ForwardLink):
                     last_taken, ForwardRejected("the active node stops and did not begin this request")
                 )
                 if not self._asked:
-                    self.finish()
+                    self.flush_and_close()
             case ResponseFrame(number, header, payload):
                 self._resolve_request(number, ForwardedResponse(header, payload))
             case RejectFrame(number, reason):
@@ -343,8 +343,8 @@ class _InFlightLimit:
         self._emptied: list[asyncio.Future[None]] = []
         self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
 
-    async def enter(self, size: int) -> None:
-        """Reserve capacity until `leave`. Raises ForwardRejected if too many requests are already waiting."""
+    async def acquire(self, size: int) -> None:
+        """Reserve capacity until `release`. Raises ForwardRejected if too many requests are already waiting."""
         if self._waiting or not self._has_room(size):
             if len(self._waiting) >= WAITING_MAX:
                 raise ForwardRejected("too many requests wait for the active node")
@@ -354,7 +354,7 @@ class _InFlightLimit:
                 await turn
             except BaseException:
                 if turn.done() and not turn.cancelled():
-                    self.leave(size)
+                    self.release(size)
                 else:
                     self._waiting.remove((turn, size))
                     self._admit_waiters()
@@ -362,7 +362,7 @@ class _InFlightLimit:
         else:
             self._reserve_capacity(size)
 
-    async def until_empty(self, seconds: float) -> None:
+    async def wait_until_empty(self, seconds: float) -> None:
         """Wait up to `seconds` until no request is in flight."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -378,7 +378,7 @@ class _InFlightLimit:
         self.count += 1
         self._bytes += size
 
-    def leave(self, size: int) -> None:
+    def release(self, size: int) -> None:
         """Release the capacity of a finished request."""
         self.count -= 1
         self._bytes -= size

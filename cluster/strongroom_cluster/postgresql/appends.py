@@ -72,7 +72,7 @@ class AppendQueue:
         self._woken.set()
         return acknowledged
 
-    def begin(self) -> None:
+    def clear_stop(self) -> None:
         """Clear an earlier `stop`. A later `stop` takes effect even if `run` has not started yet."""
         self._is_stopping = False
 

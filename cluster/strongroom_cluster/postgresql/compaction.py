@@ -64,7 +64,7 @@ class LogCompactor:
         while not self._is_stopping and self._lead():
             pause = _LOOK_SECONDS
             try:
-                await self._look()
+                await self._compact_if_due()
             except LocalCopyDiverged as error:
                 _log.warning("log not cleaned", reason=str(error))  # the appender fails too, and stops the node
                 return
@@ -81,25 +81,25 @@ class LogCompactor:
         self._woken.set()
         self._close_session()
 
-    async def _look(self) -> None:
+    async def _compact_if_due(self) -> None:
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
         session = self._session
         if self._begins_at is None:
-            state, applied = await self._states.newest(session), self._copy.applied_bytes
-            size = (await session.ask(self._database.statements.size, 0 if state is None else state.at))[0][0]
+            state, applied = await self._states.find_latest(session), self._copy.applied_bytes
+            size = (await session.query(self._database.statements.size, 0 if state is None else state.at))[0][0]
             self._begins_at = applied - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
-        place, applied = self._copy.place, self._copy.applied_bytes
-        moment = self._copy.backend.moment()
+        place, applied = self._copy.position, self._copy.applied_bytes
+        moment = self._copy.backend.open_read_view()
         try:
-            made = await self._states.put(session, moment.items(), place.index, place.term)
+            made = await self._states.upload(session, moment.items(), place.index, place.term)
         finally:
             moment.close()
-        await self._states.keep(session, made)
+        await self._states.commit(session, made)
         self._begins_at = applied
-        await self._states.clean(session, place.index, self._trailing_entries, self._log_bytes_min)
+        await self._states.delete_obsolete(session, place.index, self._trailing_entries, self._log_bytes_min)
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:
@@ -107,5 +107,5 @@ class LogCompactor:
 
     def _close_session(self) -> None:
         if self._session is not None:
-            self._session.end()
+            self._session.terminate()
             self._session = None

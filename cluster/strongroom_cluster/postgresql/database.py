@@ -93,7 +93,7 @@ class DatabaseConnector:
                     if check is not None:
                         await check(session)
                 except BaseException:
-                    session.end()
+                    session.terminate()
                     raise
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
@@ -126,7 +126,7 @@ class DatabaseConnector:
         session = await self._connect_with_retries(retries_max)
         try:
             find = self.statements.find_schema
-            if not (rows := await session.ask(find, session.schemas)):
+            if not (rows := await session.query(find, session.schemas)):
                 if not may_create:
                     raise DatabaseRejected("the tables are not there, and skip_create_table forbids to make them")
                 if not session.schemas:
@@ -134,10 +134,10 @@ class DatabaseConnector:
                 script = build_statements(self._table, session.schemas[0]).create
                 await session.create_once(_LOCK, script, find, session.schemas)
                 _log.info("tables made", server=session.server)
-                rows = await session.ask(find, session.schemas)
+                rows = await session.query(find, session.schemas)
             self.statements = build_statements(self._table, rows[0][0])
         finally:
-            session.end()
+            session.terminate()
 
     async def read(
         self, session: DatabaseSession, query: str, proving_query: str, *arguments: object
@@ -147,18 +147,18 @@ class DatabaseConnector:
         `proving_query` runs instead if the server has synchronous standbys, which it may get at any time. Raises
         DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
-        rows = [] if self._has_standbys else await session.ask(query, *arguments)
+        rows = [] if self._has_standbys else await session.query(query, *arguments)
         if not rows or rows[0]["standbys"]:
             rows = await self._run_proving_query(session, proving_query, *arguments)
         self._has_standbys = bool(rows[0]["standbys"])
-        self.note_format(rows[0]["format"])
+        self.record_format(rows[0]["format"])
         return rows
 
     async def _run_proving_query(
         self, session: DatabaseSession, query: str, *arguments: object
     ) -> list[asyncpg.Record]:
         try:
-            return await session.ask(query, *arguments)
+            return await session.query(query, *arguments)
         except DatabaseRejected as error:
             self._has_standbys = False  # the operator may remove them instead of granting the privilege
             self._warn_once(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
@@ -171,13 +171,13 @@ class DatabaseConnector:
         """
         session = await self.open()
         try:
-            if await session.ask(self.statements.raise_format, term, LATEST_FORMAT, list(node_ids)):
-                self.note_format(LATEST_FORMAT)
+            if await session.query(self.statements.raise_format, term, LATEST_FORMAT, list(node_ids)):
+                self.record_format(LATEST_FORMAT)
                 _log.info("format raised, older versions cannot use this database any more", format=LATEST_FORMAT)
         finally:
-            session.end()
+            session.terminate()
 
-    def note_format(self, number: int) -> None:
+    def record_format(self, number: int) -> None:
         """Record the format that a query returned. Raises LocalCopyDiverged if this program cannot read it."""
         if number > LATEST_FORMAT:
             raise LocalCopyDiverged(
@@ -185,7 +185,7 @@ class DatabaseConnector:
             )
         self.format = max(self.format, number)
 
-    async def claim_name(self, address: str) -> None:
+    async def claim_node_id(self, address: str) -> None:
         """Verify that no other node is connected with this node's ID. `address` is this node's cluster address.
 
         Raises DatabaseRejected, which names both nodes, DatabaseUnreachable or LocalCopyDiverged.
@@ -194,7 +194,7 @@ class DatabaseConnector:
         deadline = loop.time() + DUPLICATE_NODE_WAIT_SECONDS
         session = await self.open()
         try:
-            while twins := await session.ask(self.statements.twins, self._process, self._node_id):
+            while twins := await session.query(self.statements.twins, self._process, self._node_id):
                 if loop.time() >= deadline:
                     where = twins[0]["host"] or "another address"
                     raise DatabaseRejected(
@@ -203,15 +203,17 @@ class DatabaseConnector:
                     )
                 await asyncio.sleep(RETRY_SECONDS)
         finally:
-            session.end()
+            session.terminate()
 
     async def _verify_session(self, session: DatabaseSession) -> None:
         """Compare the database with this node's copy. Raises LocalCopyDiverged."""
         place = self._place()
-        row = (await session.ask(self.statements.prepare, place.index, self._node_id, self._process, LATEST_FORMAT))[0]
+        row = (await session.query(self.statements.prepare, place.index, self._node_id, self._process, LATEST_FORMAT))[
+            0
+        ]
         if row["standbys"]:
             await self._run_proving_query(session, self.statements.prove)
-        self.note_format(row["format"])
+        self.record_format(row["format"])
         reason = describe_divergence(
             place, LogExtent(row["history"], row["last_index"], row["term"]), str(self._folder)
         )

@@ -19,7 +19,10 @@ POLL_INTERVAL_SECONDS: Final = 0.1
 
 
 class DatabaseFollower:
-    """Follows the log. One task owns it, but any task may call `ask`. It calls `applied` after applying entries."""
+    """Follows the log.
+
+    One task owns it, but any task may call `request_read_index`. It calls `applied` after applying entries.
+    """
 
     def __init__(
         self,
@@ -37,7 +40,7 @@ class DatabaseFollower:
         self._readers: list[asyncio.Future[int | None]] = []
         self._asked = asyncio.Event()
 
-    def ask(self) -> "asyncio.Future[int | None]":
+    def request_read_index(self) -> "asyncio.Future[int | None]":
         """Request a read index. The future resolves once this node has applied it, or to None if it is unavailable."""
         answered: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
         self._readers.append(answered)
@@ -55,7 +58,7 @@ class DatabaseFollower:
         readers, self._readers = self._readers, []
         return readers
 
-    async def look(self, *, proves: bool) -> LeaderRow:
+    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
         """Read the leader row. With `proves`, also verify that the server is still the primary.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
@@ -64,11 +67,11 @@ class DatabaseFollower:
         queries = self._database.statements
         if proves:
             return _parse_leader_row((await self._database.read(session, queries.look, queries.look_and_prove))[0])
-        row = (await session.ask(queries.look))[0]
-        self._database.note_format(row["format"])
+        row = (await session.query(queries.look))[0]
+        self._database.record_format(row["format"])
         return _parse_leader_row(row)
 
-    async def follow(self) -> LeaderRow:
+    async def apply_new_entries(self) -> LeaderRow:
         """Apply all entries committed before the call.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
@@ -98,13 +101,13 @@ class DatabaseFollower:
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
             self._fits = self._database.knows_place
-            self._copy.begin(self._database.history)
+            self._copy.record_history(self._database.history)
         return self._session
 
     def close(self) -> None:
         """Close the session and resolve all waiting readers with None."""
         if self._session is not None:
-            self._session.end()
+            self._session.terminate()
         readers, self._readers = self._readers, []
         resolve_readers(readers, None)
 

@@ -34,10 +34,12 @@ class LeaderLease:
         self._address = address
         self._session: DatabaseSession | None = None
 
-    async def take(self, seen: LeaderRow) -> bool:
+    async def acquire(self, seen: LeaderRow) -> bool:
         """Start a term if the leader row is unchanged since `seen`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()
-        rows = await session.ask(self._database.statements.take, seen.term, self._node_id, self._address, LEASE_SECONDS)
+        rows = await session.query(
+            self._database.statements.take, seen.term, self._node_id, self._address, LEASE_SECONDS
+        )
         self.term = self.since = rows[0]["term"] if rows else 0
         return bool(rows)
 
@@ -55,7 +57,7 @@ class LeaderLease:
         if not term:
             return 0
         try:
-            rows = await session.ask(
+            rows = await session.query(
                 self._database.statements.append, term, list(range(first, first + len(entries))), list(entries)
             )
         except DatabaseUnreachable as error:
@@ -71,7 +73,7 @@ class LeaderLease:
         try:
             session = await self._open()
             term = self.term
-            return bool(await session.ask(self._database.statements.keep_state, term, state, at, term, parts))
+            return bool(await session.query(self._database.statements.keep_state, term, state, at, term, parts))
         except DatabaseRejected as error:
             _log.warning("state not restored", reason=str(error))
             return False
@@ -83,7 +85,7 @@ class LeaderLease:
         """Renew the lease. Leadership may be lost during the call."""
         try:
             session = await self._open()
-            if self.term and not await session.ask(self._database.statements.renew, self.term):
+            if self.term and not await session.query(self._database.statements.renew, self.term):
                 self._lose_leadership("another node has taken over")
         except ProposalTimedOut:
             pass  # leadership is lost
@@ -100,10 +102,10 @@ class LeaderLease:
             return
         if term:
             try:
-                await session.ask(self._database.statements.release, term)
+                await session.query(self._database.statements.release, term)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 _log.warning("lead not given up, others wait until it ends", reason=str(error))
-        session.end()
+        session.terminate()
 
     async def _open(self) -> DatabaseSession:
         """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
@@ -137,15 +139,15 @@ class LeaderLease:
         while True:
             try:
                 if self._session is not None:
-                    self._session.end()
+                    self._session.terminate()
                 self._session = session = await self._database.open()
                 if self.term:
-                    rows = await session.ask(self._database.statements.raise_term, self.term)
+                    rows = await session.query(self._database.statements.raise_term, self.term)
                     if rows:
                         self.term = rows[0]["term"]
                     else:
                         self._lose_leadership("another node has taken over")
-                return session, await session.ask(query, *arguments)
+                return session, await session.query(query, *arguments)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
                     self._lose_leadership("the database does not answer")

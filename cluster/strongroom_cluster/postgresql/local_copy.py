@@ -27,12 +27,12 @@ COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 
 def open_backend(folder: StoreDirectory) -> LMDBBackend:
     """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
-    marker = folder.marker()
-    if folder.live.exists() and (marker is None or not marker.vouches(read_boot_id())):
+    marker = folder.read_marker()
+    if folder.live.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
         _log.warning("local copy not trusted after a restart of the machine, it is loaded anew")
         shutil.rmtree(folder.live, ignore_errors=True)
     folder.live.mkdir(mode=0o700, exist_ok=True)
-    folder.mark(is_clean=False)
+    folder.write_marker(is_clean=False)
     return LMDBBackend(folder.live)
 
 
@@ -48,12 +48,12 @@ class LocalCopy:
         self.on_replaced: list[Callable[[], None]] = []
 
     @property
-    def place(self) -> CopyPosition:
+    def position(self) -> CopyPosition:
         """Return the position of the last applied entry."""
         history = self.backend.get(HISTORY_KEY) or b""
         return CopyPosition(self.machine.applied_index, self.machine.applied_term, history.decode())
 
-    def begin(self, history: str) -> None:
+    def record_history(self, history: str) -> None:
         """Record the history ID of the database, unless the copy already has one."""
         if self.backend.get(HISTORY_KEY) is None:
             self.backend.apply([(HISTORY_KEY, history.encode())])
@@ -65,13 +65,13 @@ class LocalCopy:
         if kind == COMMAND_PREFIX:
             self.machine.apply(index, term, entry[1:])
         elif kind == NOOP_ENTRY:
-            self.machine.begin(index, term)
+            self.machine.apply_noop(index, term)
         else:
             raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not know")
 
     def replace(self, file: Path, *, is_restored: bool) -> None:
         """Replace the entire copy with a synced store file."""
-        retired = self.backend.adopt(file)
+        retired = self.backend.replace_with(file)
         retired.unlink(missing_ok=True)
         self.machine.reload()
         self.era += 1

@@ -39,7 +39,8 @@ class PostgresqlLog:
     """An `OrderedLog` over a database. `load` replaces this node's local copy with the latest snapshot.
 
     `load` is called without a session for a snapshot that this node has restored. The log follows from `start` to
-    `close`, and can lead only between `enter` and `leave`. `on_failure` is called once if this node must stop.
+    `close`, and can lead only between `start_campaigning` and `stop_campaigning`. `on_failure` is called once if this
+    node must stop.
     """
 
     is_full = False  # detected only by attempting a write
@@ -55,12 +56,12 @@ class PostgresqlLog:
         load: Callable[[DatabaseSession | None], Awaitable[None]],
         cleaning: LogCompactor,
     ) -> None:
-        self.is_stuck = False
+        self.is_blocked_by_full_disk = False
         """Whether this node lacks the disk space to apply new entries."""
         self.leader: str | None = None
         """The leader's ID, as known to this node."""
         self.leader_address = ""
-        self.followed = 0
+        self.traceable_term = 0
         """The last seen term of another node's leadership; 0 if no leader is known."""
         self.addresses: Mapping[str, str] = {}
         """The members and their addresses, as last set by the layer that can decrypt the store."""
@@ -75,8 +76,8 @@ class PostgresqlLog:
         self._on_failure = on_failure
         self._watchers = LogNotifier()
         self._cleaning = cleaning
-        self._follower = DatabaseFollower(database, copy, self._applied, load)
-        self._appends = AppendQueue(lead, copy, self._applied, self.until_applied, partial(load, None))
+        self._follower = DatabaseFollower(database, copy, self._on_applied, load)
+        self._appends = AppendQueue(lead, copy, self._on_applied, self.wait_until_applied, partial(load, None))
         self._may_lead = False
         self._yields_until = 0.0
         self._missed = (0, 0.0)  # the term whose session is missing, and since when
@@ -97,7 +98,7 @@ class PostgresqlLog:
         return self.state is LeadershipState.ACTIVE and self._lead.since > 0
 
     @property
-    def lead(self) -> int:
+    def active_term(self) -> int:
         """Return the first term of this node's uninterrupted leadership, or 0 if it is not active."""
         return self._lead.since if self.is_active else 0
 
@@ -168,23 +169,23 @@ class PostgresqlLog:
         """
         if self._running is None or self._running.done():
             raise ProposalRejected("the log is not running")
-        index = await self._follower.ask()
+        index = await self._follower.request_read_index()
         if index is None:
             self.reads_refused += 1
             raise ProposalRejected("this node cannot know what is acknowledged: the database does not answer")
         return index
 
-    def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
+    def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":
         """Start proving that only this node has been active since the start of `term`."""
         proved: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
         def answered(asked: "asyncio.Future[int | None]") -> None:
             # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
             # reads.
-            resolve_readers([proved], asked.result() if self.lead == term else None)
+            resolve_readers([proved], asked.result() if self.active_term == term else None)
 
-        if self.lead == term and self._running is not None and not self._running.done():
-            self._follower.ask().add_done_callback(answered)
+        if self.active_term == term and self._running is not None and not self._running.done():
+            self._follower.request_read_index().add_done_callback(answered)
         else:
             proved.set_result(None)
         return proved
@@ -202,14 +203,14 @@ class PostgresqlLog:
         """Call `listener` with the applied index after it grew, for housekeeping."""
         self._watchers.on_applied.append(listener)
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for a change of the leader or of this node's state."""
-        await self._watchers.next_change(seconds)
+        await self._watchers.wait_for_change(seconds)
 
-    async def until_applied(self, index: int, seconds: float) -> bool:
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
         """Wait up to `seconds` until this node has applied `index`, and return whether it has."""
         if self.applied_index < index:
-            await self._watchers.next_applied(index, seconds)
+            await self._watchers.wait_for_index(index, seconds)
         return self.applied_index >= index
 
     # Lifecycle
@@ -220,20 +221,20 @@ class PostgresqlLog:
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         if self._running is None:
-            self._record_leader_row(await self._follower.follow())
+            self._record_leader_row(await self._follower.apply_new_entries())
             self._running = asyncio.get_running_loop().create_task(self._run(), name="postgresql log")
 
-    def enter(self) -> None:
+    def start_campaigning(self) -> None:
         """Start competing for leadership."""
         self._may_lead = True
         self._follower.wake()
 
-    async def leave(self) -> None:
+    async def stop_campaigning(self) -> None:
         """Step down and stop competing, so that another node can take over immediately. Idempotent."""
         self._may_lead = False
         await self._step_down()
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Step down and return whether another node took over. If none does, this node soon leads again."""
         if self._leading is None:
             return self.leader is not None
@@ -241,12 +242,12 @@ class PostgresqlLog:
         self._yields_until = loop.time() + STEP_DOWN_WAIT_SECONDS
         await self._step_down()
         while self.leader in {None, self._node_id} and loop.time() < self._yields_until:
-            await self.next_change(self._yields_until - loop.time())
+            await self.wait_for_change(self._yields_until - loop.time())
         return self.leader not in {None, self._node_id}
 
     async def close(self) -> None:
         """Wait for commands in flight, then stop. Idempotent."""
-        await self.leave()
+        await self.stop_campaigning()
         self._is_closing = True
         self._follower.wake()
         if self._running is not None:
@@ -265,16 +266,16 @@ class PostgresqlLog:
         while not self._is_closing:
             readers = await self._follower.wait()
             try:
-                await self._turn(readers)
-                self.is_stuck = False
+                await self._run_iteration(readers)
+                self.is_blocked_by_full_disk = False
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
                 _log.debug("database does not answer", reason=str(error))
                 resolve_readers(readers, None)
                 await asyncio.sleep(RETRY_SECONDS)
             except StoreFull as error:
-                if not self.is_stuck:
+                if not self.is_blocked_by_full_disk:
                     _log.warning("no space for this node's copy, others answer until there is", reason=str(error))
-                self.is_stuck = True
+                self.is_blocked_by_full_disk = True
                 resolve_readers(readers, None)
                 await asyncio.sleep(DISK_FULL_RETRY_SECONDS)
             except Exception as error:  # noqa: BLE001  -- whatever it was, this copy is not to be trusted any more
@@ -282,15 +283,15 @@ class PostgresqlLog:
                 self._fail_log(error)
                 return
 
-    async def _turn(self, readers: _Readers) -> None:
+    async def _run_iteration(self, readers: _Readers) -> None:
         """Poll once: serve the waiting readers, apply new entries, and take over if leadership is available."""
         if self._lead.since:
             if readers:
                 resolve_readers(readers, await self._prove_leadership())
             return
-        seen = None if readers else await self._follower.look(proves=False)
+        seen = None if readers else await self._follower.read_leader_row(proves=False)
         if seen is None or seen.last_index > self.applied_index:
-            seen = await self._follower.follow()
+            seen = await self._follower.apply_new_entries()
         resolve_readers(readers, self.applied_index)
         self._record_leader_row(seen)
         if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._is_willing():
@@ -310,18 +311,18 @@ class PostgresqlLog:
     async def _prove_leadership(self) -> int | None:
         """Return the applied index if this node still leads and has applied everything that others can see."""
         since = self._lead.since
-        seen = await self._follower.look(proves=True)
+        seen = await self._follower.read_leader_row(proves=True)
         if not since or self._lead.since != since or not since <= seen.term <= self._lead.term:
             return None
-        is_applied = await self.until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
+        is_applied = await self.wait_until_applied(seen.last_index, _APPLIED_SECONDS_MAX)
         return self.applied_index if is_applied and self._lead.since == since else None
 
     async def _take_leadership(self, seen: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
-        if not await self._lead.take(seen):
+        if not await self._lead.acquire(seen):
             return
         try:
-            while (found := await self._follower.follow()).term != self._lead.term:
+            while (found := await self._follower.apply_new_entries()).term != self._lead.term:
                 if found.term > self._lead.term:
                     return
                 self._follower.close()  # the follower is connected to a server other than the one that granted the term
@@ -332,16 +333,16 @@ class PostgresqlLog:
             self._copy.apply(index, term, NOOP_ENTRY)
             if self._lead.since:
                 self._lead.since = term  # the first entry's term, as others see it; a reconnect may have raised it
-            self._applied()
+            self._on_applied()
             if not self._may_lead:
                 return
-            self._appends.begin()
+            self._appends.clear_stop()
             self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="postgresql lead")
         finally:
             if self._leading is None:
                 await self._lead.release()
         _log.info("leads", node=self._node_id, term=term, index=index)
-        self._watchers.change(LeadershipState.ACTIVE)
+        self._watchers.set_state(LeadershipState.ACTIVE)
         self._note_leader(self._node_id)
 
     async def _serve_as_leader(self) -> None:
@@ -353,7 +354,7 @@ class PostgresqlLog:
             _log.warning("leads no more, there is no space for its copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
-        self._watchers.change(LeadershipState.STANDBY)
+        self._watchers.set_state(LeadershipState.STANDBY)
         self._note_leader(None)
         self._cleaning.stop()
         await self._lead.release()
@@ -363,18 +364,18 @@ class PostgresqlLog:
     def _record_leader_row(self, seen: LeaderRow) -> None:
         self.leader_address = seen.address
         is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
-        self.followed = seen.term if is_led else 0
+        self.traceable_term = seen.term if is_led else 0
         self._note_leader(seen.holder if is_led and seen.holder else None)
 
     def _note_leader(self, leader: str | None) -> None:
         self.leader = leader
-        self._watchers.note_leader(leader)
+        self._watchers.set_leader(leader)
 
-    def _applied(self) -> None:
-        self._watchers.note_applied(self.applied_index, self._fail_log)
+    def _on_applied(self) -> None:
+        self._watchers.set_applied_index(self.applied_index, self._fail_log)
 
     def _fail_log(self, error: BaseException) -> None:
         if self.state is not LeadershipState.FAILED:
             _log.error("log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index)
-            self._watchers.change(LeadershipState.FAILED)
+            self._watchers.set_state(LeadershipState.FAILED)
             self._on_failure(error)

@@ -45,12 +45,12 @@ class DatabaseRestorer:
         write_restore_metadata(draft.whole, self._backend, 0, 0)
         store = LMDBBackend(draft.whole)
         try:
-            moment = store.moment()
+            moment = store.open_read_view()
             session = await self._database.open()
             try:
-                state = await self._states.put(session, moment.items(), 0, 0)
+                state = await self._states.upload(session, moment.items(), 0, 0)
             finally:
-                session.end()
+                session.terminate()
                 moment.close()
         except (DatabaseUnreachable, DatabaseRejected) as error:
             raise ProposalRejected(f"the database did not take the state: {error}") from error
@@ -61,8 +61,8 @@ class DatabaseRestorer:
                 raise StagingRejected("the node stops")
             return await self._log.restore(state)
         finally:
-            self._states.finish(state)
+            self._states.end_upload(state)
 
-    def end(self, _reason: str) -> None:
+    def abort(self, _reason: str) -> None:
         """Abort a restore in progress, unless it has already been proposed."""
         self._is_over = True

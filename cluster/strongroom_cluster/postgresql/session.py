@@ -83,7 +83,7 @@ class DatabaseSession:
         """Return the backend's process ID as sent at login. A pooler sends a fake one."""
         return int(self._connection.get_server_pid())
 
-    async def ask(
+    async def query(
         self, query: str, *arguments: object, seconds: float = QUERY_TIMEOUT_SECONDS
     ) -> "list[asyncpg.Record]":
         """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
@@ -91,25 +91,25 @@ class DatabaseSession:
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
-        timer = asyncio.get_running_loop().call_later(seconds, self.end)
+        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:
             is_over = self._connection.is_closed() or error.sqlstate == _READ_ONLY
             if is_over or getattr(error, "severity_en", "ERROR") != "ERROR":
-                self.end()
+                self.terminate()
                 raise DatabaseUnreachable(f"{self.server}: {error}") from error
             raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
         except _BROKEN as error:
-            self.end()
+            self.terminate()
             raise DatabaseUnreachable(f"{self.server} does not answer: {str(error) or type(error).__name__}") from error
         except BaseException:
-            self.end()
+            self.terminate()
             raise
         finally:
             timer.cancel()
         if self._warning:
-            self.end()
+            self.terminate()
             raise DatabaseUnreachable(f"{self.server}: {self._warning}")
         return rows
 
@@ -124,11 +124,11 @@ class DatabaseSession:
                 if not await self._connection.fetch(find, *arguments):
                     await self._connection.execute(create)
         except (asyncpg.PostgresError, *_BROKEN) as error:
-            self.end()
+            self.terminate()
             refusal = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
             raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
 
-    def end(self) -> None:
+    def terminate(self) -> None:
         """Terminate the connection. Idempotent."""
         self._connection.terminate()
 
@@ -141,11 +141,11 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) 
     """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
     session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
     try:
-        session.schemas = (await session.ask(_SEARCH_PATH))[0][0]
-        await session.ask(_PIN_SEARCH_PATH)
-        await session.ask(_SET, list(_SETTINGS), list(_SETTINGS.values()))
+        session.schemas = (await session.query(_SEARCH_PATH))[0][0]
+        await session.query(_PIN_SEARCH_PATH)
+        await session.query(_SET, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
-        session.end()
+        session.terminate()
         raise
     return session
 
@@ -160,13 +160,13 @@ async def require_session_mode(address: DatabaseAddress, server: tuple[str, int]
     sessions: list[DatabaseSession] = []
     try:
         sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        if (await sessions[0].ask(_BACKEND))[0][0] == sessions[0].announced_pid:
+        if (await sessions[0].query(_BACKEND))[0][0] == sessions[0].announced_pid:
             return
         sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        pairs = {(client, (await sessions[client].ask(_BACKEND))[0][0]) for client in _PROBE_ORDER}
+        pairs = {(client, (await sessions[client].query(_BACKEND))[0][0]) for client in _PROBE_ORDER}
     finally:
         for session in sessions:
-            session.end()
+            session.terminate()
     if not len(pairs) == len({backend for _, backend in pairs}) == len(sessions):
         raise PoolerUnsupported(
             f"{sessions[0].server} is a connection pooler in transaction or statement mode: put it in session mode,"

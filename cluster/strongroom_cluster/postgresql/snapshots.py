@@ -48,58 +48,58 @@ class DatabaseSnapshots:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
         self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
 
-    async def newest(self, session: DatabaseSession) -> StoredSnapshot | None:
+    async def find_latest(self, session: DatabaseSession) -> StoredSnapshot | None:
         """Return the latest committed snapshot, or None."""
-        rows = await session.ask(self._database.statements.newest)
+        rows = await session.query(self._database.statements.newest)
         return StoredSnapshot(*rows[0]) if rows else None
 
-    async def put(
+    async def upload(
         self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], at: int, term: int
     ) -> StoredSnapshot:
-        """Upload the parts of a snapshot, which `keep` then commits. Raises DatabaseUnreachable or DatabaseRejected.
+        """Upload the parts of a snapshot, which `commit` then commits. Raises DatabaseUnreachable or DatabaseRejected.
 
-        The parts are protected from `clean` until `finish`.
+        The parts are protected from `clean` until `end_upload`.
         """
         pieces = _parts(stream_snapshot(records, at, term))
         state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
         self._unfinished.add(state.id)
         try:
             while (part := await self._run(next, pieces, None)) is not None:
-                await session.ask(self._database.statements.put_part, state.id, state.parts, part)
+                await session.query(self._database.statements.put_part, state.id, state.parts, part)
                 state = state._replace(parts=state.parts + 1)
         except BaseException:
-            self.finish(state)
+            self.end_upload(state)
             raise
         return state
 
-    def finish(self, state: StoredSnapshot) -> None:
+    def end_upload(self, state: StoredSnapshot) -> None:
         """Allow `clean` to delete a snapshot's parts unless the snapshot is committed."""
         self._unfinished.discard(state.id)
 
-    async def keep(self, session: DatabaseSession, state: StoredSnapshot) -> None:
+    async def commit(self, session: DatabaseSession, state: StoredSnapshot) -> None:
         """Commit a snapshot if all its parts exist and this node still leads.
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            if not await session.ask(self._database.statements.keep_state, self._lead(), *state):
+            if not await session.query(self._database.statements.keep_state, self._lead(), *state):
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
-            self.finish(state)
+            self.end_upload(state)
         _log.info("state written", index=state.at, bytes_max=state.parts * PART_BYTES)
 
-    async def clean(self, session: DatabaseSession, at: int, entries: int, size: int) -> None:
+    async def delete_obsolete(self, session: DatabaseSession, at: int, entries: int, size: int) -> None:
         """Delete the entries that the snapshot at index `at` covers, and all obsolete snapshots and parts.
 
         The latest entries are retained, up to `entries` in number and `size` in bytes.
         """
         texts, lead = self._database.statements, self._lead()
-        surplus = (await session.ask(texts.surplus, size))[0][0]
+        surplus = (await session.query(texts.surplus, size))[0][0]
         last = min(at, max(at - entries, surplus))
-        while await session.ask(texts.drop_entries, lead, last, STEP_ENTRIES):
+        while await session.query(texts.drop_entries, lead, last, STEP_ENTRIES):
             pass
-        await session.ask(texts.drop_states, lead)
-        while await session.ask(texts.drop_parts, lead, _STEP_PARTS, list(self._unfinished)):
+        await session.query(texts.drop_states, lead)
+        while await session.query(texts.drop_parts, lead, _STEP_PARTS, list(self._unfinished)):
             pass
 
     async def load(self, session: DatabaseSession, folder: Path, above: int) -> Path:
@@ -110,7 +110,7 @@ class DatabaseSnapshots:
         """
         missed = None
         while True:
-            state = await self.newest(session)
+            state = await self.find_latest(session)
             if state is not None and state == missed:
                 raise LocalCopyDiverged(f"the database lacks parts of the state of entry {state.at}: restore a backup")
             if state is None or state.at <= above:
@@ -125,11 +125,11 @@ class DatabaseSnapshots:
         draft, parser = await self._run(_create_draft, folder), SnapshotParser()
         try:
             for part in range(state.parts):
-                rows = await session.ask(self._database.statements.get_part, state.id, part)
+                rows = await session.query(self._database.statements.get_part, state.id, part)
                 if not rows:
                     return False
                 await self._run(_append_records, parser, draft, rows[0]["data"])
-            if not parser.is_whole:
+            if not parser.is_complete:
                 raise SnapshotInvalid(f"the state of entry {state.at} in the database is cut short")
             applied = _APPLIED.pack(state.at, state.term)
             draft.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
@@ -153,7 +153,7 @@ def _create_draft(folder: Path) -> LMDBBackend:
 
 
 def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> None:
-    if records := parser.take(data):
+    if records := parser.feed(data):
         draft.append(records)
 
 

@@ -88,15 +88,15 @@ class PostgresqlStore:
         (self.folder / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
         self.restoration = DatabaseRestorer(self.folder / STAGED_DIRECTORY, files.backend, database, states, log)
         self._is_closed = False
-        copy.on_replaced.append(self.group.renounce)
+        copy.on_replaced.append(self.group.reject_stale_writes)
         log.watch_leader(self._follow_leader)
 
     def _follow_leader(self, leader: str | None) -> None:
         if leader is not None:
-            self.peering.follow("" if leader == self.settings.node_id else leader, self.log.leader_address)
+            self.peering.connect_to_leader("" if leader == self.settings.node_id else leader, self.log.leader_address)
 
     @property
-    def shared(self) -> LMDBBackend:
+    def shared_backend(self) -> LMDBBackend:
         """Return the backend that other processes may map."""
         return self.backend
 
@@ -110,19 +110,19 @@ class PostgresqlStore:
         """Return the index of the last applied entry."""
         return self.log.applied_index
 
-    def moment(self) -> tuple[LMDBReadView, int, int]:
+    def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
-        place = self._copy.place
-        return self.backend.moment(), place.index, place.term
+        place = self._copy.position
+        return self.backend.open_read_view(), place.index, place.term
 
-    async def put(self, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> None:
+    async def import_state(self, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> None:
         """Store the state of another storage as a snapshot. This node must be the leader. Raises StorageError."""
         try:
             session = await self._database.open()
             try:
-                await self._states.keep(session, await self._states.put(session, records, at, term))
+                await self._states.commit(session, await self._states.upload(session, records, at, term))
             finally:
-                session.end()
+                session.terminate()
         except ClusterError as error:
             raise StorageError(f"the database did not take the state: {error}") from error
 
@@ -132,13 +132,13 @@ class PostgresqlStore:
             await self._database.create(
                 may_create=self.settings.may_create, retries_max=self.settings.connect_retries_max
             )
-            await self._database.claim_name(self.settings.address)
+            await self._database.claim_node_id(self.settings.address)
             await self.log.start()
         except LocalCopyDiverged as error:
             raise StoreCorrupt(str(error)) from error
         except ClusterError as error:
             raise StorageError(f"the database cannot be used: {error}") from error
-        self._files.watch_memory()
+        self._files.start_memory_limit()
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
@@ -158,7 +158,7 @@ class PostgresqlStore:
 
     async def leave(self) -> None:
         """Step down, let running requests finish, and disconnect from the other nodes. Idempotent."""
-        await self.log.leave()
+        await self.log.stop_campaigning()
         await self.peering.close()
         await self.group.drain()
 
@@ -205,7 +205,9 @@ def open_postgresql_store(
         folder.unlock()
         raise
     copy = LocalCopy(backend)
-    database = DatabaseConnector(settings.database, settings.table, lambda: copy.place, folder.path, settings.node_id)
+    database = DatabaseConnector(
+        settings.database, settings.table, lambda: copy.position, folder.path, settings.node_id
+    )
     lead = LeaderLease(database, settings.node_id, settings.address)
     states = DatabaseSnapshots(database, lambda: lead.term)
     cleaning = LogCompactor(
@@ -226,10 +228,10 @@ def open_postgresql_store(
                 return
             opened = session or await database.open()
             try:
-                file = await states.load(opened, folder.path / LOADING_DIRECTORY, above=copy.place.index)
+                file = await states.load(opened, folder.path / LOADING_DIRECTORY, above=copy.position.index)
             finally:
                 if session is None:
-                    opened.end()
+                    opened.terminate()
             copy.replace(file, is_restored=session is None)
 
     log = PostgresqlLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)

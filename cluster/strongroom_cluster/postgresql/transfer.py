@@ -20,9 +20,9 @@ _FIRST: Final = b"\x01"  # all internal keys sort before this one
 async def fill_database(settings: PostgresqlSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with hold_leadership(settings) as store:
-        if store.backend.seeker()(_FIRST) or state.at <= store.applied_index:
+        if store.backend.create_seeker()(_FIRST) or state.at <= store.applied_index:
             raise TransferRejected("the tables are in use: drop them, or choose other names with `table`")
-        await store.put(state.records(), state.at, state.term)
+        await store.import_state(state.records(), state.at, state.term)
 
 
 @asynccontextmanager
@@ -40,12 +40,12 @@ async def hold_leadership(settings: PostgresqlSettings) -> AsyncIterator[Postgre
         store = open_postgresql_store(Path(folder), settings)
         try:
             await store.start()
-            store.log.enter()
+            store.log.start_campaigning()
             deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
             while not store.log.is_active:
                 if asyncio.get_running_loop().time() > deadline:
                     raise TransferRejected("a node works with this database: stop all nodes first")
-                await store.log.next_change(LEADERSHIP_TIMEOUT_SECONDS)
+                await store.log.wait_for_change(LEADERSHIP_TIMEOUT_SECONDS)
             yield store
         finally:
             await store.close()

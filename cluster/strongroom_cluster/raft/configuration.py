@@ -62,7 +62,7 @@ class ClusterConfiguration:
         others = self.members.voters.keys() - {self._place.name}
         return len(self.disowned_by & others) > len(others) // 2
 
-    def note_disowned(self, peer: str) -> None:
+    def record_not_member(self, peer: str) -> None:
         """Record a peer's report that this node is not a member."""
         was_excluded = self.is_excluded
         if peer in self.members.voters:
@@ -70,7 +70,7 @@ class ClusterConfiguration:
         if self.is_excluded and not was_excluded:
             self._place.events.log(RaftEvent.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
 
-    def note_owned(self, peer: str, *, is_leader: bool) -> None:
+    def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
         was_excluded = self.is_excluded
         if is_leader:
@@ -82,15 +82,15 @@ class ClusterConfiguration:
 
     # Membership
 
-    def adopt(self) -> None:
+    def adopt_latest(self) -> None:
         """Adopt the latest configuration in the log, or the state machine's if the log has none."""
-        newest = self._place.journal.newest_members
+        newest = self._place.journal.latest_members
         if newest == self._seen:
             return
         self._seen = newest
         self._members_at, stored = (0, self._place.machine.members()) if newest is None else newest
         members = Members() if stored is None else decode_members(stored)
-        if self.rescue is not None and not self.rescue.is_over(members):
+        if self.rescue is not None and not self.rescue.is_superseded_by(members):
             self._members_at, members = 0, self.rescue.members
         if self._raft.is_leader:
             # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
@@ -108,39 +108,39 @@ class ClusterConfiguration:
         self.members = members
         self._update_peers()
 
-    def adopt_anew(self) -> None:
+    def force_adopt_latest(self) -> None:
         """Adopt the configuration even if the log is unchanged, because the state machine's may differ."""
         self._seen = _NOTHING_SEEN
-        self.adopt()
+        self.adopt_latest()
 
-    def forget_unwritten(self) -> None:
+    def discard_unwritten(self) -> None:
         """Drop unwritten entries if the disk is full, so that votes are based on the durable log.
 
         This node never acknowledged those entries and may never store them.
         """
         if self._place.space.is_full and not self._raft.is_leader:
-            self._place.journal.forget_unwritten()
-            self.adopt()
+            self._place.journal.discard_unwritten()
+            self.adopt_latest()
 
     @property
-    def is_rescued(self) -> bool:
+    def is_recovering_quorum(self) -> bool:
         """Return whether the current configuration comes from `peers.json` and is not in the log yet."""
         return self.rescue is not None and self.members is self.rescue.members
 
-    def unwritten(self) -> Members | None:
+    def find_recovery_members(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= LATEST_FORMAT and self.rescue is None:
             return None
         known = find_common_format(self.members, self._place.name, self.connected)
         is_decided = self._place.journal.members_index <= self._raft.commit_index
-        if is_decided and (self.is_rescued or known > self.members.format):
+        if is_decided and (self.is_recovering_quorum or known > self.members.format):
             return replace(self.members, format=known)
         return None
 
-    def end_rescue(self) -> None:
+    def end_quorum_recovery(self) -> None:
         """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
         stored = self._place.machine.members()
-        if self.rescue is not None and stored is not None and self.rescue.is_over(decode_members(stored)):
+        if self.rescue is not None and stored is not None and self.rescue.is_superseded_by(decode_members(stored)):
             self.rescue = None
             self._place.rescued()
 
@@ -153,7 +153,7 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None and progress.acked:
             progress.restart(progress.acked + 1)
-        self.review_space()
+        self.update_disk_outlook()
 
     def disconnect(self, peer: str) -> None:
         """Record that a peer is unreachable."""
@@ -162,16 +162,16 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None:
             progress.end_snapshot()
-        self.review_space()
+        self.update_disk_outlook()
 
-    def peers(self) -> list[PeerStatus]:
+    def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
         raft, members, moment = self._raft, self.members, now()
         last_index = self._place.journal.last_index
         found = [PeerStatus(self._place.name, self.is_voter, raft.is_leader, 0.0, last_index)]
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
-                silence = moment - raft.answered_at(name, moment)
+                silence = moment - raft.get_last_response_time(name, moment)
                 found.append(PeerStatus(name, name in members.voters, False, silence, peer.acked))
         return found
 
@@ -189,7 +189,7 @@ class ClusterConfiguration:
         """
         return peer not in self.leaving or self._raft.commit_index >= self._members_at
 
-    def release(self, moment: float) -> None:
+    def release_removed_peers(self, moment: float) -> None:
         """Disconnect from removed nodes that have received their removal or can no longer receive it."""
         gone = {
             name
@@ -200,7 +200,7 @@ class ClusterConfiguration:
             self.leaving = {name: left for name, left in self.leaving.items() if name not in gone}
             self._update_peers()
 
-    def review_space(self) -> None:
+    def update_disk_outlook(self) -> None:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         others = [progress[name].room for name in voters if name in self.connected and name in progress]
@@ -208,7 +208,7 @@ class ClusterConfiguration:
 
     def _reset_peer(self, name: str) -> None:
         self.leaving.pop(name, None)
-        self._raft.forget(name)
+        self._raft.reset_match_index(name)
         progress = self.progress.pop(name, None)
         if progress is not None:
             progress.end_snapshot()
@@ -225,4 +225,4 @@ class ClusterConfiguration:
         voters = set(self.members.voters) - {self._place.name}
         self._raft.set_nodes(voters, set(addresses) - voters)
         self._place.network.set_peers(addresses)
-        self.review_space()
+        self.update_disk_outlook()

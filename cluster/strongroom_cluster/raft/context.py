@@ -96,7 +96,7 @@ class StagedStates(Protocol):
         """Open a staged state for sending to a peer."""
         ...
 
-    def keep(self, stages: set[bytes]) -> None:
+    def delete_except(self, stages: set[bytes]) -> None:
         """Delete all staged states except `stages`."""
         ...
 
@@ -137,11 +137,11 @@ class ReplicatedStateMachine(Protocol):
 class LibraryCallbacks(Protocol):
     """The callbacks that pysyncobj invokes synchronously while it runs."""
 
-    def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote with the index and term of this node's last entry."""
         ...
 
-    def give_vote(self, peer: str, term: int) -> None:
+    def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
         ...
 
@@ -153,19 +153,19 @@ class LibraryCallbacks(Protocol):
         """Apply the entries that are committed and durable."""
         ...
 
-    def began_election(self) -> None:
+    def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
         ...
 
-    def began_term(self) -> None:
+    def on_term_started(self) -> None:
         """Initialize the leader's state after an election, just before the term's first entry is appended."""
         ...
 
-    def won_office(self) -> None:
+    def on_became_leader(self) -> None:
         """Record that this node became leader."""
         ...
 
-    def lost_office(self) -> None:
+    def on_lost_leadership(self) -> None:
         """Record that this node lost leadership."""
         ...
 

@@ -66,8 +66,8 @@ class RaftCore:
             place, raft, members,
             disks=self.disks, restoration=self.restoration, followers=self.followers, reads=asked, wake=wake,
         )  # fmt: skip
-        self.restoration.tidy()
-        self.configuration.adopt()
+        self.restoration.delete_unreferenced()
+        self.configuration.adopt_latest()
         self.elections.campaign_if_alone()
 
     # Interface for the driver and the node
@@ -75,13 +75,13 @@ class RaftCore:
     @property
     def is_sole_leader(self) -> bool:
         """Return whether this node leads as the only voter, so that it has applied every acknowledged write."""
-        return len(self.configuration.members.voters) == 1 and self.raft.is_settled and self.failure is None
+        return len(self.configuration.members.voters) == 1 and self.raft.is_established_leader and self.failure is None
 
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
         is_staying = self.handover.successor is None and self.failure is None
-        return self.raft.is_settled and is_staying and not self.journal.restores
+        return self.raft.is_established_leader and is_staying and not self.journal.restores
 
     @property
     def lacks_space(self) -> bool:
@@ -107,7 +107,7 @@ class RaftCore:
         if self.name not in members.voters:
             raise ProposalRejected("the leader must hand over before it is removed")
         index = self.entries.append(bytes([wire.KIND_MEMBERS]) + encode_members(members), settled)
-        self.configuration.adopt()
+        self.configuration.adopt_latest()
         return index
 
     def append(self, data: bytes, settled: RestoreCallback) -> int:
@@ -121,7 +121,7 @@ class RaftCore:
             where = "on too many nodes of the cluster" if self.space.room is DiskStatus.PLENTY else "on this node"
             raise ProposalDiskFull(f"no space left {where}")
 
-    def give_up(self, index: int) -> None:
+    def abandon_proposal(self, index: int) -> None:
         """Abandon a proposal that timed out.
 
         The entry may still commit, so the leader steps down and can serve again only once its log is resolved. If the
@@ -139,31 +139,31 @@ class RaftCore:
         if journal.last_index or self.raft.term:
             raise ProposalRejected("this node has a log already")
         journal.add(bytes([wire.KIND_MEMBERS]) + encode_members(members), 1, 0)
-        journal.write(journal.take())
-        journal.written()
+        journal.write(journal.take_unwritten())
+        journal.mark_written()
         if journal.is_full:
-            journal.forget_unwritten()
+            journal.discard_unwritten()
             raise ProposalDiskFull("no space left to begin a cluster")
-        self.configuration.adopt()
+        self.configuration.adopt_latest()
         self.elections.campaign_if_alone()
 
-    def read(self, answer: ReadCallback) -> None:
+    def request_read_index(self, answer: ReadCallback) -> None:
         """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
-        Call `ask` soon afterwards, once for all pending reads.
+        Call `send_read_requests` soon afterwards, once for all pending reads.
         """
         if self.failure is not None:
             answer(None)
         else:
-            self.reads.read(answer)
+            self.reads.request_read_index(answer)
 
-    def ask(self) -> None:
+    def send_read_requests(self) -> None:
         """Send the messages that pending reads need. `pump` also does this, at ten times the cost."""
         if self.failure is None:
             with FailStop(self.fail):
-                self.reads.seek(now())
+                self.reads.send_requests(now())
 
-    def transfer(self, target: str | None = None, reason: str = "asked to") -> str:
+    def start_leadership_transfer(self, target: str | None = None, reason: str = "asked to") -> str:
         """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
 
         Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
@@ -174,22 +174,22 @@ class RaftCore:
 
     # Participation
 
-    def connected(self, peer: str, reads: int = OLDEST_FORMAT) -> None:
+    def on_connected(self, peer: str, reads: int = OLDEST_FORMAT) -> None:
         """Handle a new connection to a peer that reads format `reads`. Earlier in-flight messages are lost."""
         self.events.log(RaftEvent.CONNECTED, peer=peer)
         self.configuration.connect(peer, reads)
         self.wake()
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Handle a lost connection."""
         self.events.log(RaftEvent.DISCONNECTED, peer=peer)
         self.configuration.disconnect(peer)
-        self.restoration.lost(peer)
-        self.catchup.lost(peer)
+        self.restoration.on_disconnected(peer)
+        self.catchup.on_disconnected(peer)
         if peer == self.raft.leader:
-            self.elections.lose_leader()
+            self.elections.on_leader_disconnected()
 
-    def unreached(self, peer: str, address: str, reason: str) -> None:
+    def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         """Log that a peer has been unreachable for a while."""
         self.events.log(RaftEvent.UNREACHED, peer=peer, address=address, reason=reason)
 
@@ -197,16 +197,16 @@ class RaftCore:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
         self.elections.step_down("takes no part any more")
         self.handover.end()
-        self.reads.refuse_all()
-        self.catchup.end()
-        self.restoration.end("the node stops")
+        self.reads.fail_all()
+        self.catchup.discard_incoming()
+        self.restoration.abort("the node stops")
         for peer in list(self.configuration.connected):
-            self.disconnected(peer)
+            self.on_disconnected(peer)
 
     def rejoin(self) -> None:
         """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
         self.configuration.disowned_by.clear()
-        self.elections.hear_leader()
+        self.elections.record_leader_contact()
         self.raft.resign()
         self.elections.campaign_if_alone()
 
@@ -215,8 +215,8 @@ class RaftCore:
         if self.failure is None:
             self.failure = error
             self.events.log(RaftEvent.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
-            self.reads.refuse_all()
-            self.restoration.end("the node stops")
+            self.reads.fail_all()
+            self.restoration.abort("the node stops")
             self.wake()
 
     # Running
@@ -229,13 +229,13 @@ class RaftCore:
             self.elections.campaign_if_due()
             moment = now()
             if self.configuration.leaving:
-                self.configuration.release(moment)
-            self.reads.refuse_misplaced()
+                self.configuration.release_removed_peers(moment)
+            self.reads.fail_stale_role_reads()
             if self.raft.is_leader:
                 self._run_leader_duties(moment)
             else:
                 self.handover.end()
-                self.reads.seek(moment)
+                self.reads.send_requests(moment)
             self.reads.expire(moment)
             self.restoration.pump(moment)
             behind = min(self.raft.commit_index, self.journal.durable_index)
@@ -244,58 +244,58 @@ class RaftCore:
 
     def _run_leader_duties(self, moment: float) -> None:
         """Replicate new entries and perform the leader's other periodic work."""
-        if self.followers.has_news(moment):
+        if self.followers.is_round_due(moment):
             self.raft.send_entries()
         else:
-            self.reads.seek(moment)
-        self.followers.settle_reads()
-        members = self.configuration.unwritten()
+            self.reads.send_requests(moment)
+        self.followers.complete_confirmed_reads()
+        members = self.configuration.find_recovery_members()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)
         if self.handover.successor is not None:
-            self.handover.go_on(moment)
-        elif self.disks.should_leave(moment):
-            if self.raft.is_settled:
-                self.transfer(reason="no space")
+            self.handover.send_timeout_now_if_ready(moment)
+        elif self.disks.should_transfer_leadership(moment):
+            if self.raft.is_established_leader:
+                self.start_leadership_transfer(reason="no space")
             elif self.space.is_full:
                 self.elections.step_down("no space for its first entry")
 
-    def next_write(self) -> JournalWrite | None:
+    def take_next_write(self) -> JournalWrite | None:
         """Return the next journal write, or None. Call `synced` before requesting another."""
         journal = self.journal
         if not journal.is_dirty or journal.is_writing or self.failure is not None:
             return None
-        return journal.take() if self.space.may_try(DiskConsumer.JOURNAL, now()) else None
+        return journal.take_unwritten() if self.space.may_try(DiskConsumer.JOURNAL, now()) else None
 
-    def synced(self) -> None:
+    def on_synced(self) -> None:
         """Record and acknowledge a completed journal write, which may be partial if the disk is full."""
         if self.failure is not None:
             return
         with FailStop(self.fail):
-            self.journal.written()
-            self.disks.note(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
-            self.following.pay_ack()
-            self.catchup.resume()
+            self.journal.mark_written()
+            self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
+            self.following.send_deferred_ack()
+            self.catchup.install_if_ready()
             self.wake()
 
-    def note_free(self, free_bytes: int) -> None:
+    def record_free_space(self, free_bytes: int) -> None:
         """Record the free disk space. Called about once a second."""
-        if self.disks.note_free(free_bytes):
+        if self.disks.record_free_space(free_bytes):
             self.wake()
 
-    def installed(self, index: int, term: int) -> None:
+    def on_snapshot_installed(self, index: int, term: int) -> None:
         """Reset the log after the state machine has installed a snapshot."""
         self.journal.restart_at(index, term)
         self.raft.applied_index = self.raft.commit_index = index
-        self.disks.note(DiskConsumer.JOURNAL, is_full=False)
-        self.disks.note(DiskConsumer.STORE, is_full=False)
+        self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=False)
+        self.disks.record_write_result(DiskConsumer.STORE, is_full=False)
         self.owed.drop()
         # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
-        self.configuration.end_rescue()
-        self.configuration.adopt_anew()
-        self._asked.settle(index)
-        self.restoration.tidy()
+        self.configuration.end_quorum_recovery()
+        self.configuration.force_adopt_latest()
+        self._asked.complete_ready(index)
+        self.restoration.delete_unreferenced()
 
     # Messages
 
@@ -305,11 +305,11 @@ class RaftCore:
             return
         with FailStop(self.fail):
             if self.configuration.disowned_by and type(message) is not wire.NotMember:
-                self.configuration.note_owned(
+                self.configuration.record_still_member(
                     peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotPart)
                 )
-            if self.reads.take(peer, message):
-                self.reads.seek(now())
+            if self.reads.handle_fast_path(peer, message):
+                self.reads.send_requests(now())
             else:
                 self._dispatch_message(peer, message)
                 self.wake()
@@ -320,7 +320,7 @@ class RaftCore:
                 self.following.on_append(peer, message)
             case wire.AppendResponse() if message.term > self.raft.term:
                 if peer in self.configuration.members:
-                    self.elections.enter(message.term)
+                    self.elections.enter_term(message.term)
             case wire.AppendResponse():
                 self.followers.on_ack(peer, message)
             case wire.VoteRequest():
@@ -333,14 +333,14 @@ class RaftCore:
                 self.elections.on_pre_vote(peer, message)
             case wire.TimeoutNow():
                 if self.configuration.is_voter and not self.space.is_full:
-                    self.raft.take_over(peer, message.term)
+                    self.raft.handle_timeout_now(peer, message.term)
             case wire.SnapshotPart():
-                if self.following.hear_leader(peer, message.term, message.round):
+                if self.following.accept_leader(peer, message.term, message.round):
                     self.catchup.on_part(peer, message)
             case wire.SnapshotAck():
                 self.followers.on_snapshot_ack(peer, message)
             case wire.NotMember():
-                self.configuration.note_disowned(peer)
+                self.configuration.record_not_member(peer)
             case wire.StagePart() | wire.StageAck() | wire.StageEnd():
                 self.restoration.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply():
@@ -355,13 +355,13 @@ class _CallbackDispatcher:
     def __init__(self, core: RaftCore) -> None:
         self._core = core
 
-    def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
-        self._core.elections.ask_vote(peer, term, last_index, last_term)
+        self._core.elections.request_vote(peer, term, last_index, last_term)
 
-    def give_vote(self, peer: str, term: int) -> None:
+    def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
-        self._core.elections.give_vote(peer, term)
+        self._core.elections.grant_vote(peer, term)
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
@@ -371,11 +371,11 @@ class _CallbackDispatcher:
         """Apply the entries that are committed and durable."""
         self._core.entries.apply_committed()
 
-    def began_election(self) -> None:
+    def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
-        self._core.elections.note_begun()
+        self._core.elections.on_election_started()
 
-    def began_term(self) -> None:
+    def on_term_started(self) -> None:
         """Reset the leader's state: acks from earlier terms are not valid in this one."""
         core = self._core
         core.configuration.begin_term()
@@ -383,13 +383,13 @@ class _CallbackDispatcher:
         core.handover.end()
         core.followers.begin_term()
         core.entries.undecided = 0
-        core.restoration.began_term()
-        core.configuration.review_space()
+        core.restoration.on_term_started()
+        core.configuration.update_disk_outlook()
 
-    def won_office(self) -> None:
+    def on_became_leader(self) -> None:
         """Record that this node became leader."""
-        self._core.elections.note_won()
+        self._core.elections.on_became_leader()
 
-    def lost_office(self) -> None:
+    def on_lost_leadership(self) -> None:
         """Record that this node lost leadership."""
-        self._core.elections.note_lost()
+        self._core.elections.on_lost_leadership()

@@ -53,19 +53,19 @@ class Elections:
 
     # Leader contact
 
-    def hear_leader(self) -> None:
+    def record_leader_contact(self) -> None:
         """Record contact with the leader of the current term."""
         self._leader_heard = now()
         self._is_leader_lost = False
         self._cancel_pre_vote()
 
-    def lose_leader(self) -> None:
+    def on_leader_disconnected(self) -> None:
         """Campaign soon, and allow others to, because the leader disconnected, as when its process exits.
 
         A leader that other nodes still hear from is safe, because they deny the pre-vote.
         """
         self._is_leader_lost = True
-        pause = self._place.timings.lost_leader_pause(self._place.random())
+        pause = self._place.timings.compute_lost_leader_delay(self._place.random())
         self._raft.election_deadline = min(self._raft.election_deadline, now() + pause)
 
     @property
@@ -83,7 +83,7 @@ class Elections:
         """Return the time since this node last heard from a leader or was leader itself."""
         return now() - max(self._leader_heard, self._led_until)
 
-    def enter(self, term: int) -> bool:
+    def enter_term(self, term: int) -> bool:
         """Become a follower in a newer term and return whether the term was persisted.
 
         If the disk is full, the term is not adopted. A leader steps down anyway, because other nodes are in that term.
@@ -93,7 +93,7 @@ class Elections:
         self._why_lost = REASON_TRANSFERRED if self._handover.successor is not None else REASON_NEWER_TERM
         try:
             if now() >= self._unsaved_until:
-                self._raft.follow(term)
+                self._raft.become_follower(term)
                 return True
         except JournalFull as error:
             self._record_save_failure(error)
@@ -128,12 +128,12 @@ class Elections:
             raft.election_deadline = _NEVER
             return
         if raft.election_deadline == _NEVER:
-            raft.restart_timeout()
+            raft.reset_election_timer()
         if self._place.space.is_full or self._place.journal.acknowledged.is_missing:
             # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
             # acknowledged entries must never be replicated.
             raft.is_successor = False
-            raft.restart_timeout()
+            raft.reset_election_timer()
         elif raft.is_successor:
             self._is_transfer = True
         elif raft.election_deadline >= now():
@@ -152,7 +152,7 @@ class Elections:
         others = self._configuration.members.voters.keys() - {place.name}
         place.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
         place.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
-        self._raft.restart_timeout()
+        self._raft.reset_election_timer()
         self._pre_votes = set()
         request = wire.PreVoteRequest(term + 1, place.journal.last_index, place.journal.last_term)
         for peer in self._configuration.members.voters:
@@ -168,7 +168,7 @@ class Elections:
         """Handle a pre-vote response."""
         members = self._configuration.members
         if message.own_term > self._raft.term and not self._raft.is_leader and peer in members:
-            self.enter(message.own_term)
+            self.enter_term(message.own_term)
         elif message.is_granted and self._pre_votes is not None and message.term == self._raft.term + 1:
             if peer in members.voters:
                 self._pre_votes.add(peer)
@@ -182,7 +182,7 @@ class Elections:
         is_voter = peer in self._configuration.members.voters
         if message.term == self._raft.term and is_voter and peer not in self._votes:
             self._votes.add(peer)
-            self._raft.take_vote(peer, message.term)
+            self._raft.handle_vote(peer, message.term)
 
     def _cancel_pre_vote(self) -> None:
         """Cancel the pre-vote, so that late responses are ignored."""
@@ -193,7 +193,7 @@ class Elections:
 
     def on_pre_vote_request(self, peer: str, message: wire.PreVoteRequest) -> None:
         """Grant or deny a pre-vote request."""
-        self._configuration.forget_unwritten()
+        self._configuration.discard_unwritten()
         journal, events = self._place.journal, self._place.events
         if self._is_leader_fresh:
             reason = "a leader is heard"
@@ -221,7 +221,7 @@ class Elections:
         if (is_asking and self._place.name < peer) or self._raft.is_successor:
             return
         self._cancel_pre_vote()
-        pause = self._place.timings.give_way_pause(self._place.random())
+        pause = self._place.timings.compute_pre_vote_delay(self._place.random())
         self._raft.election_deadline = now() + pause
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
@@ -231,11 +231,11 @@ class Elections:
         is_newer = message.term > self._raft.term
         if is_newer:
             self._owed.drop()
-        self._configuration.forget_unwritten()
+        self._configuration.discard_unwritten()
         if is_newer:
             self._why_lost = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
         try:
-            self._raft.take_vote_request(peer, message.term, message.last_index, message.last_term)
+            self._raft.handle_vote_request(peer, message.term, message.last_index, message.last_term)
         except JournalFull as error:
             self._record_save_failure(error)
 
@@ -247,22 +247,22 @@ class Elections:
 
     # Callbacks that pysyncobj invokes
 
-    def ask_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
         self._votes = set()
         self._place.network.send(peer, wire.VoteRequest(term, last_index, last_term, self._is_transfer))
 
-    def give_vote(self, peer: str, term: int) -> None:
+    def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
         self._place.events.log(RaftEvent.VOTE, peer=peer, term=term)
         self._place.network.send(peer, wire.Vote(term))
 
-    def note_begun(self) -> None:
+    def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
         self._place.stats.elections_begun += 1
         self._place.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
 
-    def note_won(self) -> None:
+    def on_became_leader(self) -> None:
         """Record that this node won the election, and log who voted for it."""
         milliseconds = round(self._leaderless_seconds * 1000)
         votes = ",".join(sorted({self._place.name, *self._votes}))
@@ -271,9 +271,9 @@ class Elections:
         self._led_from = now()
         self._why_lost = REASON_NO_QUORUM
 
-    def note_lost(self) -> None:
+    def on_lost_leadership(self) -> None:
         """Record that this node lost leadership, and log the reason."""
-        self._handover.note_lost()
+        self._handover.on_lost_leadership()
         self._led_until = now()
         stats = self._place.stats
         stats.lead_seconds.observe(self._led_until - self._led_from)

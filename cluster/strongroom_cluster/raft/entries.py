@@ -79,7 +79,7 @@ class EntryPipeline:
             try:
                 term = self._apply_entry(index)
             except StoreFull:
-                self._disks.note(DiskConsumer.STORE, is_full=True)
+                self._disks.record_write_result(DiskConsumer.STORE, is_full=True)
                 break  # retried later; no subsequent entry is applied before it
             pending = self.pending.pop(index, None)
             if pending is not None:
@@ -87,10 +87,10 @@ class EntryPipeline:
         if raft.applied_index >= first:
             self._record_apply_stats(raft.applied_index + 1 - first, time.perf_counter() - began)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
-            self._disks.note(DiskConsumer.STORE, is_full=False)
-        self._reads.settle(raft.applied_index)
+            self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
+        self._reads.complete_ready(raft.applied_index)
         journal.trim(raft.applied_index)
-        if self.pending and raft.is_settled:
+        if self.pending and raft.is_established_leader:
             self._reject_overwritten()
 
     def _apply_entry(self, index: int) -> int:
@@ -102,13 +102,13 @@ class EntryPipeline:
         self._place.machine.apply(index, term, data[0], data[1:])
         self._raft.applied_index = index
         if is_restore:
-            self._place.journal.restored_at(index)
+            self._place.journal.evict_before_restore(index)
             if self._raft.is_leader:
                 # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
                 # cluster before the next round.
                 self._followers.send_round()
         elif data[0] == wire.KIND_MEMBERS:
-            self._configuration.end_rescue()
+            self._configuration.end_quorum_recovery()
         return term
 
     def _record_apply_stats(self, entries: int, seconds: float) -> None:

@@ -22,7 +22,7 @@ class LeadershipTransfer:
 
     def begin(self, target: str | None, reason: str) -> str:
         """Choose and return the target, by default the most up-to-date voter. Raises ProposalRejected."""
-        if not self._raft.is_settled:
+        if not self._raft.is_established_leader:
             raise ProposalRejected("this node does not lead")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
@@ -38,7 +38,7 @@ class LeadershipTransfer:
         self._began = now()
         return chosen
 
-    def go_on(self, moment: float) -> None:
+    def send_timeout_now_if_ready(self, moment: float) -> None:
         """Send TimeoutNow once the target has the entire log.
 
         Abort if it cannot take over or the transfer times out.
@@ -58,7 +58,7 @@ class LeadershipTransfer:
         """Clear the transfer in progress."""
         self.successor = None
 
-    def note_lost(self) -> None:
+    def on_lost_leadership(self) -> None:
         """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
             self._place.stats.handover_seconds.observe(now() - self._began)

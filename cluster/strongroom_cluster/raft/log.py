@@ -65,12 +65,12 @@ class RaftLog:
         return self._is_running and self.core.may_propose
 
     @property
-    def lead(self) -> int:
+    def active_term(self) -> int:
         """Return the term in which this node is active, or 0 if it is not active."""
         return self.core.raft.term if self.is_active else 0
 
     @property
-    def followed(self) -> int:
+    def traceable_term(self) -> int:
         """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
         return self.core.raft.term if self.core.raft.leader and self.members.format >= FIRST_TAGGING_FORMAT else 0
 
@@ -80,7 +80,7 @@ class RaftLog:
         return self.core.lacks_space
 
     @property
-    def is_stuck(self) -> bool:
+    def is_blocked_by_full_disk(self) -> bool:
         """Return whether this node is a follower with no disk space for committed entries."""
         return self.core.space.is_full and not self.core.raft.is_leader
 
@@ -129,9 +129,9 @@ class RaftLog:
         """Return the number of times that this node's entire state was replaced."""
         return self._machine.era
 
-    def peers(self) -> list[PeerStatus]:
+    def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
-        return self.core.configuration.peers()
+        return self.core.configuration.list_peers()
 
     @property
     def leader(self) -> str | None:
@@ -139,7 +139,7 @@ class RaftLog:
         return self.core.raft.leader
 
     @property
-    def may_judge(self) -> bool:
+    def is_membership_current(self) -> bool:
         """Return whether this node is leader or hears from one. Otherwise an unknown peer may be a new member."""
         return self.core.raft.is_leader or self.core.elections.is_following
 
@@ -164,7 +164,7 @@ class RaftLog:
         """Call `listener` with the applied index whenever it advances, for housekeeping."""
         self._watchers.on_applied.append(listener)
 
-    def when_full(self, listener: Callable[[], None]) -> None:
+    def watch_disk_full(self, listener: Callable[[], None]) -> None:
         """Call `listener` when disk space runs out, so that queued proposals can fail instead of waiting."""
         self._watchers.on_full.append(listener)
 
@@ -200,12 +200,12 @@ class RaftLog:
             raise ProposalRejected("the log is not running")
         if self.core.is_sole_leader:
             return self.core.raft.applied_index
-        index = await self._questions.ask()
+        index = await self._questions.request_read_index()
         if index is None:
             raise ProposalRejected("this node cannot know what is acknowledged: it is cut off or no member")
         return index
 
-    def confirm(self, term: int) -> "asyncio.Future[int | None] | None":
+    def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":
         """Start verifying that no other node has been active since the start of `term`.
 
         If so, every acknowledged write is applied on this node. Return None if that is already certain. Otherwise
@@ -215,31 +215,31 @@ class RaftLog:
             refused: asyncio.Future[int | None] = self._loop.create_future()
             refused.set_result(None)
             return refused
-        return None if self.core.is_sole_leader else self._questions.ask()
+        return None if self.core.is_sole_leader else self._questions.request_read_index()
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for the leader or this node's state to change."""
-        await self._watchers.next_change(seconds)
+        await self._watchers.wait_for_change(seconds)
 
-    async def until_applied(self, index: int, seconds: float) -> bool:
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
         """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
         if self.core.raft.applied_index < index:
-            await self._watchers.next_applied(index, seconds)
+            await self._watchers.wait_for_index(index, seconds)
         return self.core.raft.applied_index >= index
 
     async def stop(self) -> None:
         """Transfer leadership, finish the journal write, and stop participating until `start`. Idempotent."""
         if not self._is_running:
             return
-        await self.hand_over()
+        await self.transfer_leadership()
         self._is_running = False
-        self._questions.end()
+        self._questions.cancel_pending()
         if self._ticking is not None:
             self._ticking.cancel()
         await self._writer.finish()
-        self._flight.lose(ProposalTimedOut, "the node stops")
+        self._flight.fail_all(ProposalTimedOut, "the node stops")
         self.core.withdraw()
-        self._watchers.change(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
+        self._watchers.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
     async def close(self) -> None:
         """Stop and release all resources. Idempotent."""
@@ -287,10 +287,10 @@ class RaftLog:
             and (progress.acked > 0 and progress.acked + lag_entries_max >= self._journal.last_index)
         )
 
-    async def hand_over(self, target: str | None = None) -> bool:
+    async def transfer_leadership(self, target: str | None = None) -> bool:
         """Transfer leadership to a voter and return whether this node is no longer leader."""
         try:
-            self.core.transfer(target)
+            self.core.start_leadership_transfer(target)
         except ProposalRejected:
             return not self.core.raft.is_leader
         self._publish_state()
@@ -304,20 +304,20 @@ class RaftLog:
     def receive(self, peer: str, message: Message) -> None:
         """Pass a message to the core."""
         if self._is_running:
-            self._questions.close()
+            self._questions.close_batch()
             self.core.receive(peer, message)
 
-    def connected(self, peer: str, reads: int) -> None:
+    def on_connected(self, peer: str, reads: int) -> None:
         """Report a new connection to the core."""
-        self.core.connected(peer, reads)
+        self.core.on_connected(peer, reads)
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Report a lost connection to the core."""
-        self.core.disconnected(peer)
+        self.core.on_disconnected(peer)
 
-    def unreached(self, peer: str, address: str, reason: str) -> None:
+    def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         """Report an unreachable peer to the core."""
-        self.core.unreached(peer, address, reason)
+        self.core.on_unreachable(peer, address, reason)
 
     # Driving
 
@@ -335,7 +335,7 @@ class RaftLog:
                 self._look_at = moment + RETRY_SECONDS
                 self._check_free_space()
                 if self.core.raft.is_leader:
-                    self.core.followers.note_contact()
+                    self.core.followers.record_last_contact()
             self._pump()
             self._flight.expire(moment, is_full=self._watchers.is_full or self.core.space.is_full)
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
@@ -343,29 +343,29 @@ class RaftLog:
 
     def _check_free_space(self) -> None:
         try:
-            self.core.note_free(self._free_bytes())
+            self.core.record_free_space(self._free_bytes())
         except OSError as error:  # the next write will show whether the disk still works
             _log.warning("disk does not say how much is free", node=self.core.name, error=str(error))
 
     def _pump(self) -> None:
         self._is_woken = False
-        self._questions.close()
+        self._questions.close_batch()
         if not self._is_running:
             return
         self.core.pump()
         self._writer.write()
         self._publish_state()
-        self._watchers.note_applied(self.core.raft.applied_index, self.core.fail)
+        self._watchers.set_applied_index(self.core.raft.applied_index, self.core.fail)
 
     def _publish_state(self) -> None:
         watchers, failure = self._watchers, self.core.failure
         if failure is not None:
             if watchers.state is not LeadershipState.FAILED:
-                watchers.change(LeadershipState.FAILED)
-                self._flight.lose(ProposalOutcomeUnknown, "the log failed")
+                watchers.set_state(LeadershipState.FAILED)
+                self._flight.fail_all(ProposalOutcomeUnknown, "the log failed")
                 self._on_failure(failure)
             return
-        self._flight.forget_settled()
-        watchers.change(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
-        watchers.note_full(is_full=self.core.lacks_space)
-        watchers.note_leader(self.core.raft.leader)
+        self._flight.drop_resolved()
+        watchers.set_state(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
+        watchers.set_disk_full(is_full=self.core.lacks_space)
+        watchers.set_leader(self.core.raft.leader)

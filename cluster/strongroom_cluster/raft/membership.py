@@ -77,7 +77,7 @@ class Members:
         address = learners.pop(node)
         return replace(self, voters={**self.voters, node: address}, learners=learners)
 
-    def demoted(self, node: str) -> "Members":
+    def with_demoted(self, node: str) -> "Members":
         """Return the configuration with a voter demoted to learner. Raises MembershipChangeRejected."""
         if node not in self.voters:
             raise MembershipChangeRejected(f"{node} is not a voter")

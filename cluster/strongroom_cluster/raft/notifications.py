@@ -21,21 +21,21 @@ class LogNotifier:
         self._changes: list[asyncio.Future[None]] = []
         self._indexes: list[tuple[int, asyncio.Future[None]]] = []
 
-    def change(self, state: LeadershipState) -> None:
+    def set_state(self, state: LeadershipState) -> None:
         """Set the state and notify the listeners. The failed state is final."""
         if state is not self.state and self.state is not LeadershipState.FAILED:
             self.state = state
             for listener in self.on_state:
                 listener(state)
 
-    def note_full(self, *, is_full: bool) -> None:
+    def set_disk_full(self, *, is_full: bool) -> None:
         """Record whether commands are rejected for lack of disk space, and notify the listeners when that starts."""
         if is_full is not self.is_full:
             self.is_full = is_full
             for listener in self.on_full if is_full else ():
                 listener()
 
-    def note_leader(self, leader: str | None) -> None:
+    def set_leader(self, leader: str | None) -> None:
         """Record the current leader, and wake the tasks that wait for a change of leader or state."""
         seen = (self.state, leader)
         if seen == self._seen:
@@ -49,7 +49,7 @@ class LogNotifier:
             if not waiting.done():
                 waiting.set_result(None)
 
-    def note_applied(self, index: int, fail: Callable[[BaseException], None]) -> None:
+    def set_applied_index(self, index: int, fail: Callable[[BaseException], None]) -> None:
         """Record the applied index and notify listeners and waiters.
 
         A listener's error is passed to `fail`: a node must not continue without its housekeeping.
@@ -68,7 +68,7 @@ class LogNotifier:
                     waiting.set_result(None)
             self._indexes = [pair for pair in self._indexes if pair[0] > index]
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for the leader or the state to change."""
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changes.append(changed)
@@ -77,7 +77,7 @@ class LogNotifier:
             self._changes.remove(changed)
             changed.cancel()
 
-    async def next_applied(self, index: int, seconds: float) -> None:
+    async def wait_for_index(self, index: int, seconds: float) -> None:
         """Wait up to `seconds` for `index`, which must not be applied yet, to be applied."""
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         waiting = (index, applied)

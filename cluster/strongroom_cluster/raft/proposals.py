@@ -37,7 +37,7 @@ class InFlightProposals:
         """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
         self._proposals.append(_Proposal(now() + self._place.timings.commit_seconds_max, index, acknowledged))
 
-    def forget_settled(self) -> None:
+    def drop_resolved(self) -> None:
         """Drop resolved proposals up to the first unresolved one."""
         while self._proposals and self._proposals[0].acknowledged.done():
             self._proposals.popleft()
@@ -52,10 +52,10 @@ class InFlightProposals:
             if not proposal.acknowledged.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._place.stats.undecided += 1
-                self._core.give_up(proposal.at)
+                self._core.abandon_proposal(proposal.at)
                 proposal.acknowledged.set_exception(ProposalTimedOut("no majority answered in time"))
 
-    def lose(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
+    def fail_all(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""
         flight, self._proposals = self._proposals, deque()
         for proposal in flight:

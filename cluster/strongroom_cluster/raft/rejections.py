@@ -20,7 +20,7 @@ class RejectionLog:
         self._began = float("-inf")
         self._logged = 0
 
-    def note(self, now: float) -> bool:
+    def count_rejection(self, now: float) -> bool:
         """Count a rejection and return whether to log it. `now` is in monotonic seconds."""
         self.count += 1
         if now - self._began >= WINDOW_SECONDS:
@@ -29,7 +29,7 @@ class RejectionLog:
         self._logged += 1
         return self._logged <= LOGGED_MAX
 
-    def refuse(self, reason: str, who: str) -> None:
+    def report_rejection(self, reason: str, who: str) -> None:
         """Count a rejection and log it unless the rate limit is exceeded."""
-        if self.note(asyncio.get_running_loop().time()):
+        if self.count_rejection(asyncio.get_running_loop().time()):
             _log.warning(self._event, reason=reason, peer=who, refused=self.count)

@@ -103,19 +103,19 @@ def _measure_bin_header(size: int) -> int:
 
 
 class SnapshotParser:
-    """An incremental parser of snapshot streams. `take` returns records to store; `is_whole` means the hash matched.
+    """An incremental parser of snapshot streams. `feed` returns records to store; `is_complete` means the hash matched.
 
-    The records must not be used until `is_whole` is true.
+    The records must not be used until `is_complete` is true.
     """
 
     def __init__(self) -> None:
         self.index = self.term = -1
-        self.is_whole = False
+        self.is_complete = False
         self._buffer = bytearray()
         self._digest = hashlib.sha256()
         self._last_key = b""
 
-    def take(self, data: bytes) -> list[tuple[bytes, bytes]]:
+    def feed(self, data: bytes) -> list[tuple[bytes, bytes]]:
         """Parse a chunk and return the records that it completes, in key order. Raises SnapshotInvalid."""
         buffer = self._buffer
         buffer += data
@@ -127,7 +127,7 @@ class SnapshotParser:
                 raise SnapshotInvalid(f"this is no snapshot of version {VERSION}")
             self._consume_bytes(_HEAD.size)
         records: list[tuple[bytes, bytes]] = []
-        while len(buffer) >= _LENGTH.size and not self.is_whole:
+        while len(buffer) >= _LENGTH.size and not self.is_complete:
             size = _LENGTH.unpack_from(buffer)[0]
             if size > _BLOCK_BYTES_MAX:
                 raise SnapshotInvalid("a block is too large")
@@ -138,7 +138,7 @@ class SnapshotParser:
                 break
             records += self._records(bytes(buffer[_LENGTH.size : _LENGTH.size + size]))
             self._consume_bytes(_LENGTH.size + size)
-        if self.is_whole and buffer:
+        if self.is_complete and buffer:
             raise SnapshotInvalid("something follows the end")
         return records
 
@@ -149,7 +149,7 @@ class SnapshotParser:
             if bytes(self._buffer[: self._digest.digest_size]) != self._digest.digest():
                 raise SnapshotInvalid("the hash is wrong")
             del self._buffer[: self._digest.digest_size]
-            self.is_whole = True
+            self.is_complete = True
 
     def _consume_bytes(self, size: int) -> None:
         self._digest.update(self._buffer[:size])

@@ -70,7 +70,7 @@ class RaftStateMachine:
             decode_members(payload)
             self.machine.advance(index, term, [(MEMBERS_KEY, payload)])
         elif kind == KIND_NOOP:
-            self.machine.begin(index, term)
+            self.machine.apply_noop(index, term)
         elif kind == KIND_RESTORE:
             self._restore(index, term, payload)
         else:

@@ -124,7 +124,7 @@ class RaftStore:
         self._members = log.members
         log.after_apply(self._after_apply)
         log.watch_leader(self._on_leader_change)
-        log.when_full(self.group.refuse_waiting)
+        log.watch_disk_full(self.group.reject_queued_writes)
         copies.machine.on_replaced.append(self._on_store_replaced)
 
     def _describe_shortage(self) -> str:
@@ -134,7 +134,7 @@ class RaftStore:
         )
 
     @property
-    def shared(self) -> LMDBBackend:
+    def shared_backend(self) -> LMDBBackend:
         """Return the backend whose file other processes may map."""
         return self.backend
 
@@ -154,7 +154,7 @@ class RaftStore:
 
     async def start(self) -> None:
         """Start limiting the resident memory of the store's mapping."""
-        self._files.watch_memory()
+        self._files.start_memory_limit()
 
     async def enter(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
@@ -174,7 +174,7 @@ class RaftStore:
 
     async def leave(self) -> None:
         """Transfer leadership, drain in-flight work and stop participating. Idempotent."""
-        await self.log.hand_over()
+        await self.log.transfer_leadership()
         await self.peering.close()
         await self.log.stop()
         await self.group.drain()
@@ -218,16 +218,16 @@ class RaftStore:
     def _on_leader_change(self, leader: str | None) -> None:
         if leader is not None:
             is_own = leader == self.settings.node_id
-            self.peering.follow("" if is_own else leader, self.log.members.addresses.get(leader, ""))
+            self.peering.connect_to_leader("" if is_own else leader, self.log.members.addresses.get(leader, ""))
 
-    def moment(self) -> tuple[LMDBReadView, int, int]:
+    def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a view of the current state, readable on another thread, and its last applied index and term."""
         machine = self._copies.machine
-        return self._files.backend.moment(), machine.applied_index, machine.applied_term
+        return self._files.backend.open_read_view(), machine.applied_index, machine.applied_term
 
     def _on_store_replaced(self) -> None:
         """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
-        self.group.renounce()
+        self.group.reject_stale_writes()
         for listener in self.on_replaced:
             listener()
 
@@ -235,7 +235,7 @@ class RaftStore:
         if self.log.members is not self._members:
             self._members = self.log.members
             # A removed node may still be waiting for the response to its removal request.
-            asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.keep_members)
+            asyncio.get_running_loop().call_later(_FAREWELL_SECONDS, self.peering.disconnect_non_members)
         needed = [self.backend.get(key) for key in _NEEDED_FIRST]
         if needed != self._known:
             try:
@@ -294,7 +294,7 @@ def _open_store(
         mark = FileWatermark(path / WATERMARK_FILE)
         undo.callback(mark.close)
         if journal.last_index < machine.applied_index and mark.load()[0] > EMPTY_LOG_END:
-            journal.begin_behind(backend, machine.applied_index)
+            journal.reset_if_behind(backend, machine.applied_index)
         _replay_committed(raft_machine, journal, load_commit_index(path))
         consensus = RaftJournal(
             journal,
@@ -304,7 +304,7 @@ def _open_store(
             trailing_entries=settings.trailing_entries,
         )
         stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
-        known = stored if consensus.newest_members is None else _decode_stored_members(consensus.newest_members[1])
+        known = stored if consensus.latest_members is None else _decode_stored_members(consensus.latest_members[1])
         begin_quorum_recovery(path, settings.node_id, known, consensus.last_index, clock())
         rescue = load_quorum_recovery(path, stored)
         _handle_missing_entries(
@@ -329,7 +329,7 @@ def _open_store(
         path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, place.pace
     )
     log.after_apply(checkpointer.after_apply)
-    log.watch_leader(lambda _leader: transport.dismiss_strangers())
+    log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(folder, backend, journal, checkpointer)
     return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, answer)
 
@@ -346,7 +346,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued:
     ends = {"last_index": end.last_index, "acknowledged_index": acknowledged.newest.last_index}
     if is_rescued:
         _log.warning("goes on without what it had acknowledged, as an operator decided", **ends)
-        acknowledged.give_up(end)
+        acknowledged.accept_loss(end)
     elif is_alone:
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {acknowledged.newest.last_index} was acknowledged, and no other"
@@ -377,7 +377,7 @@ def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal]:
         trusted = applied if source is StoreSource.LIVE else 0
         journal = RaftFileJournal(folder, trusted_index=trusted, rewrite=not was_clean)
         undo.callback(journal.close)
-        folder.mark(is_clean=False)
+        folder.write_marker(is_clean=False)
         undo.pop_all()
     return backend, journal
 

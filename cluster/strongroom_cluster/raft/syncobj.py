@@ -124,9 +124,9 @@ class TransportAdapter:
         """Forward vote messages. Drop pysyncobj's acks, because entries are acknowledged only once they are durable."""
         match message:
             case {"type": "request_vote", "term": term, "last_log_index": index, "last_log_term": last_term}:
-                self._duties.ask_vote(node.id, term, index, last_term)
+                self._duties.request_vote(node.id, term, index, last_term)
             case {"type": "response_vote", "term": term}:
-                self._duties.give_vote(node.id, term)
+                self._duties.grant_vote(node.id, term)
             case {"type": "next_node_idx"}:
                 pass
             case _:
@@ -201,9 +201,9 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     def _state_changed(self, old: int, new: int) -> None:
         self.is_leader = new == LEADER
         if old == LEADER:
-            self._duties.lost_office()
+            self._duties.on_lost_leadership()
         elif new == LEADER:
-            self._duties.won_office()
+            self._duties.on_became_leader()
 
     # pysyncobj state that has no plain attribute above
 
@@ -216,7 +216,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self.leader = None if node is None else node.id
 
     @property
-    def is_settled(self) -> bool:
+    def is_established_leader(self) -> bool:
         """Return whether this node is leader and has applied all entries from earlier terms."""
         return self.is_leader and 0 < self.opening_index <= self.applied_index
 
@@ -241,29 +241,29 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             self._SyncObj__raftMatchIndex.setdefault(node, 0)
             self._SyncObj__lastResponseTime.setdefault(node, moment)
 
-    def forget(self, peer: str) -> None:
+    def reset_match_index(self, peer: str) -> None:
         """Reset a peer's match index, because it may return without the entries that it acknowledged."""
         self._SyncObj__raftMatchIndex.pop(self._node(peer), None)
 
-    def note_durable(self, peer: str, index: int) -> None:
+    def set_match_index(self, peer: str, index: int) -> None:
         """Set a follower's match index to `index`, its last durable entry. The commit rule counts it."""
         self._SyncObj__raftMatchIndex[self._node(peer)] = index
 
-    def durable_at(self, peer: str) -> int:
+    def get_match_index(self, peer: str) -> int:
         """Return a peer's match index."""
         index: int = self._SyncObj__raftMatchIndex.get(self._node(peer), 0)
         return index
 
-    def note_answer(self, peer: str) -> None:
+    def record_response(self, peer: str) -> None:
         """Record a response from a follower. A leader steps down if a majority stops responding."""
         self._SyncObj__lastResponseTime[self._node(peer)] = now()
 
-    def answered_at(self, peer: str, otherwise: float) -> float:
+    def get_last_response_time(self, peer: str, otherwise: float) -> float:
         """Return when a follower last responded to this leader, or `otherwise` if it never has."""
         moment: float = self._SyncObj__lastResponseTime.get(self._node(peer), otherwise)
         return moment
 
-    def learn_commit(self, index: int) -> None:
+    def advance_commit_index(self, index: int) -> None:
         """Advance the commit index from a message that bypasses pysyncobj. The log must contain `index`."""
         self.commit_index = max(self.commit_index, index)
         self._journal.setRaftCommitIndex(index)
@@ -276,20 +276,20 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Mark a peer as unreachable."""
         self._SyncObj__connectedNodes.discard(self._node(peer))
 
-    def take_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def handle_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Handle a RequestVote, deciding by term and log. Raises JournalFull."""
         log = {"last_log_index": last_index, "last_log_term": last_term}
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "request_vote", "term": term, **log})
 
-    def take_vote(self, peer: str, term: int) -> None:
+    def handle_vote(self, peer: str, term: int) -> None:
         """Count a vote for this node."""
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "response_vote", "term": term})
 
-    def take_over(self, peer: str, term: int) -> None:
+    def handle_timeout_now(self, peer: str, term: int) -> None:
         """Handle TimeoutNow: campaign immediately for a leadership transfer."""
         super()._SyncObj__onMessageReceived(self._node(peer), {"type": "timeout_now", "term": term})
 
-    def take_entries(
+    def handle_append_entries(
         self, leader: str, term: int, commit: int = 0, behind: tuple[int, int] | None = None, entries: Any = ()
     ) -> None:
         """Follow a leader. If `behind` gives an (index, term), replace everything after that entry with `entries`."""
@@ -306,7 +306,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Send AppendEntries to all followers now and restart the heartbeat timer."""
         self._SyncObj__sendAppendEntries()
 
-    def follow(self, term: int) -> None:
+    def become_follower(self, term: int) -> None:
         """Become a follower in a newer term. Raises JournalFull without changing anything."""
         self._SyncObj__setCurrentTerm(term, None)
         self.is_successor = False
@@ -317,16 +317,16 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Become a follower in the same term, preserving the vote cast in it."""
         self._SyncObj__setState(FOLLOWER)
         self.leader = None
-        self.restart_timeout()
+        self.reset_election_timer()
 
-    def restart_timeout(self) -> None:
+    def reset_election_timer(self) -> None:
         """Reset the election timer."""
         self.election_deadline = now() + self._SyncObj__generateRaftTimeout()
 
     def postpone_election(self) -> None:
         """Reset the election timer as AppendEntries does, unless this node is the target of a leadership transfer."""
         if not self.is_successor:
-            self.restart_timeout()
+            self.reset_election_timer()
 
     # Overrides of private names
 
@@ -339,7 +339,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self.term = term
         self._SyncObj__votedForNodeId = votedForNodeId
         if votedForNodeId is not None and self._SyncObj__raftState == CANDIDATE:
-            self._duties.began_election()
+            self._duties.on_election_started()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
         timings = self._timings
@@ -368,7 +368,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._duties.send_round()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
-        self._duties.began_term()
+        self._duties.on_term_started()
         super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__onSetCodeVersion(self, newVersion: int) -> None:  # noqa: N802, N803

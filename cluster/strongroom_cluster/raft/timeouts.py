@@ -50,11 +50,11 @@ class RaftTimings:
         if min(waits) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
             raise ValueError("waits must be positive, and clients must wait for one election at least")
 
-    def lost_leader_pause(self, fraction: float) -> float:
+    def compute_lost_leader_delay(self, fraction: float) -> float:
         """Return the delay before campaigning after the leader disconnects. `fraction` is random jitter."""
         return self.heartbeat_seconds * (1 + 2 * fraction)
 
-    def give_way_pause(self, fraction: float) -> float:
+    def compute_pre_vote_delay(self, fraction: float) -> float:
         """Return the delay before campaigning after granting a pre-vote: long enough for that election to finish."""
         return self.heartbeat_seconds * (2 + 2 * fraction)
 

@@ -64,7 +64,7 @@ class TransportReceiver(Protocol):
         ...
 
     @property
-    def may_judge(self) -> bool:
+    def is_membership_current(self) -> bool:
         """Return whether the local configuration can be trusted: this node is leader or hears from one."""
         ...
 
@@ -72,15 +72,15 @@ class TransportReceiver(Protocol):
         """Handle a message from an authenticated peer."""
         ...
 
-    def connected(self, peer: str, reads: int) -> None:
+    def on_connected(self, peer: str, reads: int) -> None:
         """Handle a new connection to a peer that reads format `reads` and all older formats."""
         ...
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Handle a lost connection."""
         ...
 
-    def unreached(self, peer: str, address: str, reason: str) -> None:
+    def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         """Handle a peer that has been unreachable for `UNREACHABLE_AFTER_SECONDS`.
 
         Called on every further failed attempt.
@@ -115,9 +115,9 @@ class MTLSTransport:
         for link in self._open:
             if not link.is_stale and not link.is_trusted(credentials.trusted):
                 link.is_stale = True
-                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.end)
+                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
 
-    def make_link(self) -> asyncio.Protocol:
+    def create_link(self) -> asyncio.Protocol:
         """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
         return _Link(self, is_dialed=False)
 
@@ -136,7 +136,7 @@ class MTLSTransport:
         for dialer in dialers:
             dialer.cancel()
         for link in list(self._open):
-            link.end()
+            link.abort()
         self._links.clear()
         await asyncio.gather(*dialers, return_exceptions=True)
 
@@ -149,7 +149,7 @@ class MTLSTransport:
         """Send a message, or drop it if there is no connection or the peer has stopped reading."""
         link = self._links.get(peer)
         if link is not None and not self.is_silent:
-            link.say(message)
+            link.send_message(message)
 
     def set_peers(self, addresses: dict[str, str]) -> None:
         """Stay connected to these nodes and close the connections to all others."""
@@ -164,7 +164,7 @@ class MTLSTransport:
             # A node without a configuration is about to receive one. A node that is catching up passes through old
             # configurations, and must stay connected to a leader that may have joined later.
             if addresses and name != leader:
-                self._links[name].end()
+                self._links[name].abort()
         if self._context is not None:
             self._dial_all()
 
@@ -193,9 +193,9 @@ class MTLSTransport:
                         await self._dial(peer)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
-                        self.refusals.refuse(str(error), peer)
+                        self.refusals.report_rejection(str(error), peer)
                     elif now() - reached >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
-                        self._receiver.unreached(peer, self._addresses[peer], str(error) or "no answer")
+                        self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no answer")
             await asyncio.sleep(wait)
 
     def _is_connected(self, peer: str) -> bool:
@@ -209,43 +209,43 @@ class MTLSTransport:
             lambda: link, host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
         )
         if link.peer != peer:
-            link.end()
+            link.abort()
             raise CertificateInvalid("another node answers at this address")
 
     # Called by links
 
-    def up(self, link: "_Link") -> None:
+    def register_link(self, link: "_Link") -> None:
         """Register a link that has received the peer's greeting."""
         peer = link.peer
         if peer == self.name or self._receiver is None:
-            link.end()
+            link.abort()
             return
         if self._is_non_member(peer):
-            self.refusals.refuse("no member of this cluster", peer)
-            link.finish(NotMember())
+            self.refusals.report_rejection("no member of this cluster", peer)
+            link.send_and_close(NotMember())
             return
         old = self._links.get(peer)
         if old is not None:
             if old.is_dialed != link.is_dialed and old.is_dialed == (self.name > peer):
-                link.end()
+                link.abort()
                 return
             del self._links[peer]
-            self._receiver.disconnected(peer)
-            old.end()
+            self._receiver.on_disconnected(peer)
+            old.abort()
         self._links[peer] = link
         link.traffic = self.traffic.setdefault(peer, link.traffic)
-        self._receiver.connected(peer, link.reads)
+        self._receiver.on_connected(peer, link.reads)
 
-    def opened(self, link: "_Link") -> bool:
+    def admit_link(self, link: "_Link") -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open.add(link)
         if self._is_non_member(link.peer):
-            self.refusals.refuse("no member of this cluster", link.peer)
+            self.refusals.report_rejection("no member of this cluster", link.peer)
             link.send(GREETING)
-            link.finish(NotMember())
+            link.send_and_close(NotMember())
         elif sum(other.peer == link.peer for other in self._open) > LINKS_PER_PEER_MAX:
-            self.refusals.refuse("too many connections of one node", link.peer)
-            link.end()
+            self.refusals.report_rejection("too many connections of one node", link.peer)
+            link.abort()
         else:
             return True
         return False
@@ -254,24 +254,24 @@ class MTLSTransport:
         """Return whether a peer is certainly not a member. Without a leader, the local configuration may be stale."""
         if not self._addresses or peer in self._addresses or self._receiver is None:
             return False
-        return self._receiver.may_judge and peer != self._receiver.leader
+        return self._receiver.is_membership_current and peer != self._receiver.leader
 
-    def dismiss_strangers(self) -> None:
+    def disconnect_non_members(self) -> None:
         """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
             if not link.is_ended and self._is_non_member(peer):
-                self.refusals.refuse("no member of this cluster", peer)
-                link.finish(NotMember())
+                self.refusals.report_rejection("no member of this cluster", peer)
+                link.send_and_close(NotMember())
 
-    def down(self, link: "_Link") -> None:
+    def unregister_link(self, link: "_Link") -> None:
         """Unregister a closed link."""
         self._open.discard(link)
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
             if self._receiver is not None:
-                self._receiver.disconnected(link.peer)
+                self._receiver.on_disconnected(link.peer)
 
-    def received(self, peer: str, message: Message) -> None:
+    def on_message(self, peer: str, message: Message) -> None:
         """Pass a link's message to the receiver."""
         if type(message) is NotMember:
             self._refused_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
@@ -300,17 +300,17 @@ class _Link(asyncio.Protocol):
         try:
             self.peer, self.reads = identify_peer(transport.get_extra_info("ssl_object"), PROTOCOLS)
         except CertificateInvalid as error:
-            self._owner.refusals.refuse(str(error), str(transport.get_extra_info("peername")))
-            self.end()
+            self._owner.refusals.report_rejection(str(error), str(transport.get_extra_info("peername")))
+            self.abort()
             return
         _set_socket_options(self._transport)
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
-        if not self._owner.opened(self):
+        if not self._owner.admit_link(self):
             return
         self.send(GREETING)
         asyncio.get_running_loop().call_later(GREETING_TIMEOUT_SECONDS, self._require_greeting)
 
-    def say(self, message: Message) -> None:
+    def send_message(self, message: Message) -> None:
         """Send a message in a format that the peer reads. Drop it if the peer does not support its type."""
         body = encode(message) if self.reads > OLDEST_FORMAT else encode_for_first_release(message)
         if body is not None:
@@ -330,20 +330,20 @@ class _Link(asyncio.Protocol):
         """Return whether one of the CAs in `trusted` issued the peer's certificate."""
         return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted)
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Abort the connection and ignore any data already received."""
         self.is_ended = True
         if self._transport is not None:
             self._transport.abort()
 
-    def finish(self, message: Message) -> None:
+    def send_and_close(self, message: Message) -> None:
         """Send a final message and close, ignoring further input. Only the first call has an effect."""
         if self._transport is None or self.is_ended:
             return  # an asyncio transport that was closed twice cannot be aborted
-        self.say(message)
+        self.send_message(message)
         self.is_ended = True
         self._transport.close()
-        asyncio.get_running_loop().call_later(_LAST_WORD_SECONDS, self.end)
+        asyncio.get_running_loop().call_later(_LAST_WORD_SECONDS, self.abort)
 
     def data_received(self, data: bytes) -> None:
         """Split the stream into frames and handle each."""
@@ -359,8 +359,8 @@ class _Link(asyncio.Protocol):
                 at += _LENGTH_BYTES + size
                 self._take(bytes(buffer[at - size : at]))
         except MessageInvalid as error:
-            self._owner.refusals.refuse(str(error), self.peer)
-            self.end()
+            self._owner.refusals.report_rejection(str(error), self.peer)
+            self.abort()
             buffer.clear()
             return
         del buffer[:at]
@@ -371,8 +371,8 @@ class _Link(asyncio.Protocol):
 
     def _require_greeting(self) -> None:
         if not self._has_greeted and not self.is_ended:
-            self._owner.refusals.refuse("no greeting in time", self.peer)
-            self.end()
+            self._owner.refusals.report_rejection("no greeting in time", self.peer)
+            self.abort()
 
     def _take(self, body: bytes) -> None:
         if self._has_greeted:
@@ -383,17 +383,17 @@ class _Link(asyncio.Protocol):
                 message = decode(body)
             except MessageTypeUnknown:
                 return
-            self._owner.received(self.peer, message)
+            self._owner.on_message(self.peer, message)
         elif body == GREETING:
             self._has_greeted = True
-            self._owner.up(self)
+            self._owner.register_link(self)
         else:
             raise MessageInvalid("the other side speaks another protocol or version")
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
         """Notify the transport that owns this link."""
         self._transport = None
-        self._owner.down(self)
+        self._owner.unregister_link(self)
 
 
 def _set_socket_options(transport: asyncio.Transport) -> None:

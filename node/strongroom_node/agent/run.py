@@ -38,7 +38,7 @@ def run(plan: AgentPlan, options: AgentOptions) -> int:
 
 
 async def _serve(plan: AgentPlan, options: AgentOptions, log: ServerLog) -> int:
-    log.watch(asyncio.get_running_loop())
+    log.capture_loop_exceptions(asyncio.get_running_loop())
     agent = Agent(plan, options, SystemClock())
     _handle_signals(agent, log)  # before the PID file invites signals
     pid_file = PidFile(plan.config.pid_file)

@@ -163,7 +163,7 @@ class AuditBroker:
                 trace.is_lost = True
                 _log.error("audit entry cannot be made, its request is refused", error=type(error).__name__)
         kept = self.keeper.record(records)
-        kept.on_settled(lambda: ticket.settle(0) if kept.error is None else ticket.fail(kept.error))
+        kept.add_done_callback(lambda: ticket.resolve(0) if kept.error is None else ticket.fail(kept.error))
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""

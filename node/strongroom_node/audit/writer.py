@@ -111,10 +111,10 @@ class SpoolWriter:
         self._flush_batch()
 
     def _acknowledge_batch(self, ticket: WriteFuture, seconds: float) -> None:
-        self._pace.note(seconds)
+        self._pace.record_sync(seconds)
         self.write_seconds.observe(seconds)
         self._failed_at = float("-inf")
-        ticket.settle(0)
+        ticket.resolve(0)
         self._on_written()
 
     def _report_failure(self, reason: str) -> RecordLost:

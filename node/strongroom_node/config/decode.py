@@ -63,7 +63,7 @@ def decode_block(
             continue
         known = readers.get(item.name) or readers.get(item.name.lower())
         if known is None:
-            report.unknown(item, {*readers, *inner})
+            report.warn_unknown_key(item, {*readers, *inner})
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} takes no name")

@@ -122,7 +122,7 @@ def _add_source(state: _MergedSettings, source: ConfigSource) -> None:
     try:
         _merge_document(state, source.tree, report)
     except HCLError as error:
-        raise report.invalid(error) from None
+        raise report.build_error(error) from None
     finally:
         state.notices += report.notices
 
@@ -132,7 +132,7 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
     state.scalars |= decode_block(SCALARS, tree, report, _BLOCKS)
     _add_storage(state, tree, report)
     for block in iter_stanzas(tree, "listener"):
-        _add_listener(state, decode_listener(block, report), report.place(block.position))
+        _add_listener(state, decode_listener(block, report), report.locate(block.position))
     state.seals += [decode_seal(block, report) for block in iter_stanzas(tree, "seal")]
     if len(state.listeners) > LISTENERS_MAX or len(state.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
@@ -145,7 +145,7 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
     for item in tree.items:
         name = item.name.lower()
         known = SCALARS.get(name)
-        state.given[known[0] if known else _STORAGE.get(name, name)] = report.place(item.position)
+        state.given[known[0] if known else _STORAGE.get(name, name)] = report.locate(item.position)
 
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
@@ -153,7 +153,7 @@ def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCol
     earlier = state.given.get(name)
     if earlier is not None and state.scalars.get(name) != value:
         report.warn(f"{name} replaces the whole stanza at {earlier}", block.position)
-    state.given[name] = report.place(block.position)
+    state.given[name] = report.locate(block.position)
     state.scalars[name] = value
 
 

@@ -48,7 +48,7 @@ class NoticeCollector:
         self.source = source
         self.notices: list[ConfigNotice] = []
 
-    def place(self, position: Position) -> SourceLocation:
+    def locate(self, position: Position) -> SourceLocation:
         """Return the location of a position in this source."""
         return SourceLocation(self.source, position)
 
@@ -56,11 +56,11 @@ class NoticeCollector:
         """Add a notice."""
         self.notices.append(ConfigNotice(text, SourceLocation(self.source, position)))
 
-    def unknown(self, item: Item, known: Iterable[str]) -> None:
+    def warn_unknown_key(self, item: Item, known: Iterable[str]) -> None:
         """Add a notice about an unknown key, in Vault's wording."""
         text = f"unknown or unsupported field {item.name} found in configuration"
-        self.notices.append(ConfigNotice(text, self.place(item.position), suggest_name(item, known)))
+        self.notices.append(ConfigNotice(text, self.locate(item.position), suggest_name(item, known)))
 
-    def invalid(self, error: HCLError) -> ConfigInvalid:
+    def build_error(self, error: HCLError) -> ConfigInvalid:
         """Convert an HCL error to the error that aborts startup, prefixed with its location."""
-        return ConfigInvalid(f"{self.place(error.position)}: {error.reason}{error.hint}")
+        return ConfigInvalid(f"{self.locate(error.position)}: {error.reason}{error.hint}")

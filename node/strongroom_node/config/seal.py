@@ -75,5 +75,5 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
         priority=given.pop("priority", 0),
         disabled=given.pop("disabled", False),
         settings=given,
-        place=report.place(block.position),
+        place=report.locate(block.position),
     )

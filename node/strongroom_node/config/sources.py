@@ -60,7 +60,7 @@ def parse_source(name: str, text: str) -> ObjectValue:
     try:
         return parse(text, Limits(size_max=FILE_BYTES_MAX))
     except HCLError as error:
-        raise NoticeCollector(name).invalid(error) from None
+        raise NoticeCollector(name).build_error(error) from None
 
 
 def _list_config_files(path: Path) -> Iterator[Path]:

@@ -125,7 +125,7 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
     if not kind:
         raise HCLError(block.position, f"{name} type must be specified")
     kind = kind.lower()
-    place = report.place(block.position)
+    place = report.locate(block.position)
     common = {key: (key, read) for key, read in _COMMON.items()}
     if kind == "raft":
         raft_readers = collect_readers(RaftConfig)

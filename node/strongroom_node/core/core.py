@@ -240,7 +240,7 @@ class Core:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self.parts.watchers.end_all(RESTORED)
         self.parts.router.close_engines()
-        self.activity.renew()
+        self.activity.restart()
 
     async def _seal_and_auto_unseal(self) -> None:
         try:
@@ -258,7 +258,7 @@ class Core:
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed to be the active node now, and not merely believes so."""
         if self.is_active and self.cluster.gateway is not None:
-            await self.cluster.gateway.fresh()
+            await self.cluster.gateway.obtain_read_index()
         if not self.is_active:
             raise NotActive("the active node handles this path")
 

@@ -74,13 +74,13 @@ class RequestDispatcher:
         try:
             response = await self._run(request)
         except (RequestError, StorageError):
-            await changes.stand()
+            await changes.wait_for_seen_writes()
             raise
         finally:
             CURRENT_WRITES.reset(before)
             request.has_effect = request.has_effect or not changes.is_nothing
         if changes.basis is not None:
-            await changes.stand()
+            await changes.wait_for_seen_writes()
         return response
 
     async def _track_request(self, request: Request, work: RequestRunner) -> Response | None:
@@ -103,4 +103,4 @@ class RequestDispatcher:
             return response
         finally:
             self._in_flight.pop(request.id, None)
-            self._parts.metrics.handled(request, response, time.perf_counter() - started)
+            self._parts.metrics.record_handled(request, response, time.perf_counter() - started)

@@ -150,7 +150,7 @@ def _make_services(
         identity=identity,
         engine_work=ThreadPool("engine", ENGINE_THREADS),
         long_work=ThreadPool("long", ENGINE_THREADS),
-        login_work=ThreadPool("login", LOGIN_THREADS, lambda: metrics.answered),
+        login_work=ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count),
         api_address=config.api_addr.rstrip("/"),
         intents=intents,
         tasks=tasks,

@@ -61,7 +61,7 @@ class ActiveDuties:
         self.is_on_duty = False
         await self._end()  # also stops partially started duties
 
-    def renew(self) -> None:
+    def restart(self) -> None:
         """Stop the duties because their underlying state was replaced, and restart them if this node is active."""
         self._is_stale = True
         self._changed.set()

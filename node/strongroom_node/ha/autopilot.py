@@ -63,7 +63,7 @@ class Autopilot:
             known = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
             fields = {name: getattr(known, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
-            if fault := config.fault():
+            if fault := config.find_error():
                 raise BadRequest(fault)
             tx.put(_PATH, msgpack.encode(config))
         await tx.commit()
@@ -77,9 +77,9 @@ class Autopilot:
 
     def state(self) -> dict[str, Any]:
         """Return the response data of `sys/storage/raft/autopilot/state`."""
-        peers, health = self._look(), self._health
+        peers, health = self._check_members(), self._health
         known = {peer.node_id: peer for peer in peers if peer.node_id in health}
-        servers = {node_id: self._server(peer, health[node_id]) for node_id, peer in known.items()}
+        servers = {node_id: self._format_server(peer, health[node_id]) for node_id, peer in known.items()}
         return {
             "healthy": all(health[node_id].is_healthy for node_id in known),
             "failure_tolerance": compute_failure_tolerance(known.values(), health),
@@ -90,7 +90,7 @@ class Autopilot:
             "servers": servers,
         }
 
-    def _look(self) -> list[PeerStatus]:
+    def _check_members(self) -> list[PeerStatus]:
         """Return the leader's current view of the members and update their health."""
         peers = [
             PeerStatus(
@@ -101,14 +101,14 @@ class Autopilot:
                 seen.last_index,
                 may_vote=not self._roster.find(seen.node_id).non_voter,
             )
-            for seen in self._log.peers()
+            for seen in self._log.list_peers()
         ]
         self._health = assess_health(peers, self._health, self.config(), self._log.last_index, self._monotonic())
         return peers
 
     async def _reconcile_members(self) -> None:
         try:
-            peers = self._look()
+            peers = self._check_members()
             decision = choose_membership_change(peers, self._health, self.config(), self._monotonic())
             if isinstance(decision, PromoteLearner):
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))
@@ -119,7 +119,7 @@ class Autopilot:
         except (RequestError, StorageError) as error:
             _log.warning("members not changed", reason=str(error))
 
-    def _server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
+    def _format_server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
         record = self._roster.find(peer.node_id)
         status = "leader" if peer.is_leader else "voter" if peer.is_voter else "non-voter"
         since = self._now() - (self._monotonic() - health.since)

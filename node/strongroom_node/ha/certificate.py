@@ -25,11 +25,11 @@ class NodeCertificate:
         self._credentials: NodeCredentials | None = None
 
     @property
-    def is_made(self) -> bool:
+    def is_issued(self) -> bool:
         """Return whether a certificate has been issued."""
         return self._credentials is not None
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Force the next `renew` to issue a certificate, because the same index may now refer to different CAs."""
         self._index = -1
 
@@ -45,7 +45,7 @@ class NodeCertificate:
             and not is_renewal_due(self._credentials, self._now())
         ):
             return False
-        renewed = self._authority.credentials(self._node_id)
+        renewed = self._authority.issue_credentials(self._node_id)
         if renewed is None:
             return False
         self._connect(renewed)

@@ -153,7 +153,7 @@ class RaftCluster:
         if self.log.core.configuration.is_removed:
             raise BadRequest(REMOVED_MESSAGE)
         self._is_lost = False
-        self._certificate.forget()
+        self._certificate.invalidate()
         try:
             self._certificate.renew()
             await self.store.enter(None)
@@ -167,7 +167,7 @@ class RaftCluster:
             return
         deadline = asyncio.get_running_loop().time() + SOLE_VOTER_TIMEOUT_SECONDS
         while not self.log.is_active and asyncio.get_running_loop().time() < deadline:
-            await self.log.next_change(SOLE_VOTER_TIMEOUT_SECONDS)
+            await self.log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
 
     async def leave(self) -> None:
         """Stop participating in the cluster."""
@@ -186,14 +186,14 @@ class RaftCluster:
 
     async def begin(self) -> None:
         """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
-        await self.authority.maintain(self._told())
+        await self.authority.maintain(self._build_own_record())
         self._renew()
-        self.roster.begin()
-        await self.note(self.facts.node_id, self.authority.told(self._own))
+        self.roster.reset_echo_times()
+        await self.store_node_record(self.facts.node_id, self.authority.add_trust_report(self._own))
 
     # --- background tasks
 
-    async def look_after(self) -> None:
+    async def run_maintenance(self) -> None:
         """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
         others = {name: record for name, record in self.roster.all().items() if name != self.facts.node_id}
         for setting, address, other in find_address_conflicts(self._own, others):
@@ -206,10 +206,10 @@ class RaftCluster:
         while True:
             try:
                 self._renew()
-                told = self.authority.told(self._own)
+                told = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
-                    await self.note(self.facts.node_id, told)
-                    await self.authority.maintain(self._told())
+                    await self.store_node_record(self.facts.node_id, told)
+                    await self.authority.maintain(self._build_own_record())
                 else:
                     await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
             except (RequestError, StorageError) as error:
@@ -220,9 +220,9 @@ class RaftCluster:
     async def heard(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node."""
         self.statuses.record_echo(node_id, payload)
-        await self.note(node_id, decode_echo(payload))
+        await self.store_node_record(node_id, decode_echo(payload))
 
-    async def note(self, node_id: str, told: NodeRecord) -> None:
+    async def store_node_record(self, node_id: str, told: NodeRecord) -> None:
         """Store the record that a node reports, and update the configuration if its cluster address changed."""
         address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
         known = self.log.members.addresses.get(node_id, address)
@@ -240,7 +240,7 @@ class RaftCluster:
         ):
             _log.warning("member tells the cluster_addr of another one", node_id=node_id, address=address, other=other)
             return
-        await self.roster.note(node_id, told)
+        await self.roster.store_record(node_id, told)
         if is_moved:
             await self.membership.change(lambda now: now.with_learner(node_id, address))
             _log.info("member has another address", node_id=node_id, address=address)
@@ -249,9 +249,9 @@ class RaftCluster:
         """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
             return ForwardedResponse({}, self.facts.cluster_address.encode())
-        return await self.succession.answer(request)
+        return await self.succession.handle_message(request)
 
-    def _told(self) -> list[NodeRecord]:
+    def _build_own_record(self) -> list[NodeRecord]:
         """Return the stored record of every member."""
         return [self.roster.find(node_id) for node_id in self.log.members.addresses]
 
@@ -280,9 +280,9 @@ class RaftCluster:
 
     def _on_state_replaced(self) -> None:
         """Handle the replacement of this node's state by a restore or by a leader's snapshot."""
-        self._certificate.forget()
+        self._certificate.invalidate()
         self.admission.close()
-        self.succession.replaced()
+        self.succession.on_store_replaced()
         self._events.replaced()
 
     def _lock_out(self, reason: str) -> None:
@@ -344,7 +344,7 @@ class RaftCluster:
 
     def describe_status(self, node_id: str) -> dict[str, Any]:
         """Return a member's disk status and replication lag. Call this on the active node."""
-        indexes = {peer.node_id: peer.last_index for peer in self.log.peers() if not peer.is_leader}
+        indexes = {peer.node_id: peer.last_index for peer in self.log.list_peers() if not peer.is_leader}
         return self.statuses.describe(node_id, indexes.get(node_id, 0))
 
     def _read_status(self) -> NodeStatus:
@@ -357,11 +357,11 @@ class RaftCluster:
     async def hand_over(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node is or will be the leader."""
         if self.log.is_active:
-            return await self.log.hand_over()
+            return await self.log.transfer_leadership()
         return self.log.leader is not None
 
     async def step_down(self) -> None:
         """Transfer leadership to another voter. Raises Unavailable if there are others and none takes over."""
-        if not await self.log.hand_over() and len(self.log.members.voters) > 1:
+        if not await self.log.transfer_leadership() and len(self.log.members.voters) > 1:
             raise Unavailable("no other voter could take over")
         record_side_effect()

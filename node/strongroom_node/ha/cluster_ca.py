@@ -99,7 +99,7 @@ class ClusterCAStore:
         """Return all trusted CAs, oldest first. Raises BarrierSealed."""
         return self._view.get_checked(_PATH, _decode_authorities) or ()
 
-    def credentials(self, node_id: str) -> NodeCredentials | None:
+    def issue_credentials(self, node_id: str) -> NodeCredentials | None:
         """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
         authorities = self.all
         if not authorities:
@@ -109,14 +109,14 @@ class ClusterCAStore:
         authority = ClusterCA(chosen.certificate, SecretBytes(chosen.key))
         return issue_node_certificate(authority, node_id, self._now(), also_trusted=others)
 
-    def told(self, record: NodeRecord) -> NodeRecord:
+    def add_trust_report(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
         authorities = self.all
         if not authorities:
             return record
         return replace(record, trusts=authorities[-1].name, shows=find_signing_ca(authorities).name)
 
-    def renewed(self) -> dict[str, bytes]:
+    def build_rotated_record(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""
         return {_VIEW + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
 

@@ -102,7 +102,7 @@ class Gateway:
         Raises RequestError or StorageError. `RedirectToActive` is raised only if the request certainly had no effect.
         """
         wanted = parse_required_index(request.headers, self._cluster_id)
-        lead = self._log.lead
+        lead = self._log.active_term
         goes = not lead and self._wants_active(request, wanted)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
@@ -119,18 +119,18 @@ class Gateway:
                 try:
                     return await self._forward_request(request)
                 except _NothingWritten:
-                    lead = self._log.lead
+                    lead = self._log.active_term
                     continue
                 except ForwardRejected:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._build_redirect()
-            await self._log.next_change(_PAUSE_SECONDS)
-            lead = self._log.lead
+            await self._log.wait_for_change(_PAUSE_SECONDS)
+            lead = self._log.active_term
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected if this node is not active and did nothing."""
-        lead = self._log.lead
+        lead = self._log.active_term
         if not lead or lead > request.lead > 0:  # it was sent in one of this node's earlier terms
             raise ForwardRejected("this node is not active")
         request.lead = min(lead, request.lead)
@@ -149,9 +149,9 @@ class Gateway:
             except ForwardRejected as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable("no active Vault instance found") from error
-            await self._log.next_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_PAUSE_SECONDS)
 
-    async def fresh(self) -> int:
+    async def obtain_read_index(self) -> int:
         """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
         return await self._obtain_read_index(time.monotonic() + LEADER_TIMEOUT_SECONDS)
 
@@ -173,7 +173,7 @@ class Gateway:
         if not lead or (is_read and self._log.is_behind):
             await self._obtain_read_index(deadline)
             lead = 0  # no confirmation is needed
-        elif is_read and (proof := self._log.confirm(lead)) is None:
+        elif is_read and (proof := self._log.confirm_leadership(lead)) is None:
             lead = 0
         if wanted.index > self._log.applied_index:
             await self._wait_for_index(wanted.index)
@@ -182,7 +182,7 @@ class Gateway:
         try:
             response = await self._run(request)
         except NotActive as error:
-            if not changes.is_nothing:
+            if not changes.has_no_effect:
                 raise CommitUnknown("this node lost leadership half-way") from error
             raise
         except LogBusy:
@@ -205,7 +205,7 @@ class Gateway:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         lead, era = request.lead, self._log.era
         return (
-            RequestWrites(era, request=request.id, is_over=lambda: self._log.lead != lead)
+            RequestWrites(era, request=request.id, is_over=lambda: self._log.active_term != lead)
             if lead
             else RequestWrites(era)
         )
@@ -220,7 +220,7 @@ class Gateway:
     ) -> None:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
-            await changes.stand()
+            await changes.wait_for_seen_writes()
         if lead and not _is_own_proof(request, changes):
             await self._confirm_leadership(request, lead, proof, deadline)
 
@@ -232,19 +232,19 @@ class Gateway:
         If another node has taken over, the response may miss writes that it acknowledged. This then raises NotActive if
         the request certainly had no effect, and otherwise Unavailable.
         """
-        proof = proof or self._log.confirm(lead)
+        proof = proof or self._log.confirm_leadership(lead)
         while proof is not None and await proof is None:
-            if self._log.lead != lead:
+            if self._log.active_term != lead:
                 if _is_read_only(request):
                     raise NotActive("another node has become active")
                 raise Unavailable("another node became active while this was being answered; ask again")
             if time.monotonic() >= deadline:
                 raise Unavailable(_CUT_OFF)
-            await self._log.next_change(_PAUSE_SECONDS)
-            proof = self._log.confirm(lead)
+            await self._log.wait_for_change(_PAUSE_SECONDS)
+            proof = self._log.confirm_leadership(lead)
 
     async def _wait_for_index(self, index: int) -> None:
-        if not await self._log.until_applied(index, INDEX_TIMEOUT_SECONDS):
+        if not await self._log.wait_until_applied(index, INDEX_TIMEOUT_SECONDS):
             raise PreconditionFailed("this node has not reached the index that was asked for")
 
     async def _obtain_read_index(self, deadline: float) -> int:
@@ -254,7 +254,7 @@ class Gateway:
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
                     raise NoActiveNode(_CUT_OFF) from error
-            await self._log.next_change(_PAUSE_SECONDS)
+            await self._log.wait_for_change(_PAUSE_SECONDS)
 
     # Forwarding
 
@@ -267,7 +267,7 @@ class Gateway:
         if request.operation in READ_OPERATIONS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
                 return True
-            if self._log.is_stuck and self._where(request) is not Where.OWN:
+            if self._log.is_blocked_by_full_disk and self._where(request) is not Where.OWN:
                 return True
             return wanted.forwards and wanted.index > self._log.applied_index
         return self._where(request) in _GOES
@@ -281,18 +281,18 @@ class Gateway:
         except WireInvalid as error:
             raise BadRequest(str(error)) from error
         request.is_forwarded = True
-        lead = self._log.followed
+        lead = self._log.traceable_term
         if not (lead and self._answers_again(request)):
             answer, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
             return Response(raw=answer)
-        self._traces.follow(request.id, lead)
+        self._traces.start_trace(request.id, lead)
         try:
             answer, request.index = await self._asked({**REQUEST, TERM_FIELD: str(lead)}, payload)
             return Response(raw=answer)
         except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)
         finally:
-            self._traces.forget(request.id)
+            self._traces.stop_trace(request.id)
 
     async def _rebuild_lost_response(self, request: Request, lost: ForwardOutcomeUnknown) -> Response | None:
         """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
@@ -302,10 +302,10 @@ class Gateway:
         """
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            while (found := self._traces.found(request.id)) is None:
+            while (found := self._traces.find_writes(request.id)) is None:
                 if time.monotonic() >= deadline:
                     raise Unavailable(_CUT_OFF) from lost
-                await self._log.until_applied(self._log.applied_index + 1, deadline - time.monotonic())
+                await self._log.wait_until_applied(self._log.applied_index + 1, deadline - time.monotonic())
             if not found:
                 raise _NothingWritten from lost
             request.written = found[-1].keys
@@ -336,13 +336,13 @@ class Gateway:
 
     def _build_redirect(self) -> RequestError:
         """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""
-        address = "" if self._log.lead else self._active_address()
+        address = "" if self._log.active_term else self._active_address()
         return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
 
 
 def _is_own_proof(request: Request, changes: RequestWrites) -> bool:
     """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
-    return not changes.is_nothing or _is_node_local(request)
+    return not changes.has_no_effect or _is_node_local(request)
 
 
 def _is_read_only(request: Request) -> bool:

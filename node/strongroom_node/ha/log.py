@@ -10,17 +10,17 @@ class GatewayLog(OrderedLog, Protocol):
     """The methods that the gateway needs in addition to `OrderedLog`."""
 
     @property
-    def lead(self) -> int:
+    def active_term(self) -> int:
         """Return the term in which this node is active, or 0 if it is not active."""
         ...
 
     @property
-    def followed(self) -> int:
+    def traceable_term(self) -> int:
         """Return the known leader's term if that leader signs its writes for other nodes (`traces.py`), else 0."""
         ...
 
     @property
-    def is_stuck(self) -> bool:
+    def is_blocked_by_full_disk(self) -> bool:
         """Return whether this node is a follower with no disk space for committed entries."""
         ...
 
@@ -29,17 +29,17 @@ class GatewayLog(OrderedLog, Protocol):
         """Return whether other nodes may see writes that this node has not applied, even though it is active."""
         ...
 
-    def confirm(self, term: int) -> asyncio.Future[int | None] | None:
+    def confirm_leadership(self, term: int) -> asyncio.Future[int | None] | None:
         """Start verifying that no other node has been active since the start of `term`.
 
         Return None if that is already certain. Otherwise return a future, which resolves to None if verification fails.
         """
         ...
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for the leader to change."""
         ...
 
-    async def until_applied(self, index: int, seconds: float) -> bool:
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
         """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
         ...

@@ -18,7 +18,7 @@ class LogLimiter:
         self._monotonic = monotonic
         self._lines: dict[tuple[object, ...], tuple[float, int]] = {}  # time last logged, and repeats suppressed since
 
-    def tell(self, say: Callable[..., Any], event: str, **fields: object) -> None:
+    def log(self, say: Callable[..., Any], event: str, **fields: object) -> None:
         """Log a line with `say`, unless an identical one was logged within the last minute."""
         line, moment = (event, *fields.items()), self._monotonic()
         said, unsaid = self._lines.pop(line, (moment - REPEAT_INTERVAL_SECONDS, 0))

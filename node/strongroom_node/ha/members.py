@@ -68,7 +68,7 @@ class Membership:
                     raise NotActive(str(error)) from error
                 raise Unavailable(f"the members cannot be changed now: {error}") from error
 
-    def require_open(self) -> None:
+    def require_no_restore(self) -> None:
         """Raise Unavailable during a restore, when nodes must not join or change roles.
 
         A restore carries over the node records as they were when it started, so later changes would be lost.
@@ -82,24 +82,24 @@ class Membership:
             return False
         await self._hand_over_if_own(node_id)
         await self.change(lambda members: members.without(node_id) if node_id in members else members)
-        await self._roster.forget(node_id)
+        await self._roster.delete_record(node_id)
         _log.info("node removed", node_id=node_id)
         return True
 
     async def promote(self, node_id: str) -> None:
         """Make a permanent non-voter eligible for promotion. Autopilot promotes it once it has caught up."""
-        self.require_open()
+        self.require_no_restore()
         self._require_member(node_id)
         await self._roster.set_non_voter(node_id, non_voter=False)
 
     async def demote(self, node_id: str) -> None:
         """Make a node a permanent non-voter."""
-        self.require_open()
+        self.require_no_restore()
         self._require_member(node_id)
         await self._hand_over_if_own(node_id)
         await self._roster.set_non_voter(node_id, non_voter=True)
         if node_id in self._log.members.voters:
-            await self.change(lambda members: members.demoted(node_id))
+            await self.change(lambda members: members.with_demoted(node_id))
             _log.info("node demoted", node_id=node_id)
 
     def _require_member(self, node_id: str) -> None:
@@ -112,6 +112,6 @@ class Membership:
             return
         if len(self._log.members.voters) == 1:
             raise BadRequest("the last voter cannot be removed or demoted")
-        if not await self._log.hand_over():
+        if not await self._log.transfer_leadership():
             raise Unavailable("no other voter could take over from this node")
         raise NotActive("leadership was handed over")

@@ -39,7 +39,7 @@ class ProbedLog(Protocol):
         """Return an applied index that covers every write acknowledged so far. Raises ProposalRejected."""
         ...
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         """Wait up to `seconds` for the leader to change."""
         ...
 
@@ -81,6 +81,6 @@ class ReadinessProbe:
             try:
                 await self._log.read_index()
             except ProposalRejected:
-                await self._log.next_change(_RETRY_SECONDS)
+                await self._log.wait_for_change(_RETRY_SECONDS)
             else:
                 return

@@ -58,23 +58,23 @@ class RootKeyDistributor:
         self._missed = asyncio.Event()
         self._heard = 0.0  # when a root key was last received
 
-    async def hand_over(self, root_key: bytes) -> None:
+    async def distribute(self, root_key: bytes) -> None:
         """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
 
         The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
         """
         own, members = self._store.settings.node_id, self._store.log.members
-        successor = self._barrier.keys.successor(root_key)
+        successor = self._barrier.keys.export_root_key(root_key)
         having = {own}
         for node_id in members.addresses:
-            if node_id != own and await self._ask(node_id, NEXT_ROOT_KEY, successor):
+            if node_id != own and await self._request_root_key(node_id, NEXT_ROOT_KEY, successor):
                 having.add(node_id)
         if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
         if missing := set(members.addresses) - having:
             _log.info("members will ask for the new root key", node_ids=",".join(sorted(missing)))
 
-    def miss(self) -> None:
+    def on_root_key_missing(self) -> None:
         """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
         self._missed.set()
 
@@ -83,21 +83,21 @@ class RootKeyDistributor:
         try:
             self._barrier.keys.refresh()
         except RootKeyInvalid:
-            self.miss()
+            self.on_root_key_missing()
 
-    def replaced(self) -> None:
+    def on_store_replaced(self) -> None:
         """Load the keys after the state was replaced by a restore or by another node's snapshot.
 
         Another node's snapshot may be under a root key that this node missed. After a restore, all nodes have the
         snapshot's keys; if those differ, no peer can supply them.
         """
         try:
-            self._barrier.replaced()
+            self._barrier.on_store_replaced()
         except RootKeyInvalid:
             if self._store.log.is_restored:
                 self._lost("the restored snapshot has other keys")
             else:
-                self.miss()
+                self.on_root_key_missing()
         except StorageError as error:
             self._lost(str(error))
 
@@ -109,13 +109,13 @@ class RootKeyDistributor:
             if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
                 await self._fetch_root_key()
 
-    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+    async def handle_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle another member's root key message, whether or not this node is active. Raises ForwardRejected."""
         try:
             if request.header.get(KIND) == NEXT_ROOT_KEY[KIND]:
-                self._barrier.keys.inherit(request.payload)
+                self._barrier.keys.import_root_key(request.payload)
                 self._heard = time.monotonic()
-            elif not await self._ask(request.peer, NEXT_ROOT_KEY, self._barrier.keys.successor()):
+            elif not await self._request_root_key(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
                 raise ForwardRejected("this member does not take the root key at its address")
         except StorageError as error:
             raise ForwardRejected(str(error)) from error
@@ -130,12 +130,12 @@ class RootKeyDistributor:
                 self._lost("no member hands over the present root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
-                if node_id != own and await self._ask(node_id, ROOT_KEY_REQUEST, b""):
+                if node_id != own and await self._request_root_key(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
             await asyncio.sleep(_PAUSE_SECONDS)
         _log.info("root key taken over from another member")
 
-    async def _ask(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
+    async def _request_root_key(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
         """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:

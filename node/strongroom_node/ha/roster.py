@@ -110,7 +110,7 @@ class Roster:
         """Return all records by node ID."""
         return {name: self.find(name) for name in self._view.list_page("", limit=NODES_MAX)}
 
-    async def note(self, node_id: str, told: NodeRecord) -> None:
+    async def store_record(self, node_id: str, told: NodeRecord) -> None:
         """Store the record that a node reports, if it has changed. Call on the active node.
 
         The stored `non_voter` flag is preserved, because an operator sets it.
@@ -131,7 +131,7 @@ class Roster:
             tx.put(node_id, msgpack.encode(replace(known, non_voter=non_voter)))
         await tx.commit()
 
-    async def forget(self, node_id: str) -> None:
+    async def delete_record(self, node_id: str) -> None:
         """Delete the record of a removed node."""
         self._heard.pop(node_id, None)
         with self._view.transaction() as tx:
@@ -143,7 +143,7 @@ class Roster:
         heard = self._heard.get(node_id)
         return None if heard is None else self._monotonic() - heard
 
-    def begin(self) -> None:
+    def reset_echo_times(self) -> None:
         """Clear the echo times when this node becomes active."""
         self._heard.clear()
 

@@ -63,7 +63,7 @@ class Lexer:
         self.at = self.end = 0
         self.value: str | int | float | bool | None = None
         if len(text) > limits.size_max:
-            raise self.fault(f"text is longer than {limits.size_max} characters")
+            raise self.build_error(f"text is longer than {limits.size_max} characters")
         self._eof_steps = 0
         self._tokens_left = limits.tokens_max
         self._symbols = _JSON_SYMBOLS if is_json else _SYMBOLS
@@ -95,15 +95,15 @@ class Lexer:
             self.value = int(word)
             kind = "NUMBER"
         if self._tokens_left < 0:
-            raise self.fault("too many tokens")
+            raise self.build_error("too many tokens")
         self._kind = kind
         return kind
 
-    def fault(self, reason: str, at: int | None = None) -> HCLError:
+    def build_error(self, reason: str, at: int | None = None) -> HCLError:
         """Create an error at the current token, or at the offset `at`."""
         return HCLError(self.source.position(self.at if at is None else at), reason)
 
-    def misplaced(self, reason: str) -> HCLError:
+    def build_unexpected_token_error(self, reason: str) -> HCLError:
         """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
         return HCLError(
             self.source.position(self.at), reason, find_syntax_hint(self._text, self.at, is_json=self._is_json)
@@ -125,7 +125,7 @@ class Lexer:
             return self.next()
         self._tokens_left -= 1
         if self._tokens_left < 0:
-            raise self.fault("too many tokens")
+            raise self.build_error("too many tokens")
         self._kind = self._scan_json_token() if self._is_json else self._token()
         return self._kind
 
@@ -138,7 +138,7 @@ class Lexer:
             elif not self._is_json and text.startswith("/*", self.end):
                 end = text.find("*/", self.end + 2)
                 if end < 0:
-                    raise self.fault("comment not terminated", self.end)
+                    raise self.build_error("comment not terminated", self.end)
                 self.end = end + 2
             else:
                 return
@@ -163,12 +163,12 @@ class Lexer:
         char = self._text[self.at]
         if char not in self._symbols:
             reasons = {"/": "expected '/' for comment", "\0": "unexpected null character (0x00)"}
-            raise self.misplaced(reasons.get(char, "illegal char"))
+            raise self.build_unexpected_token_error(reasons.get(char, "illegal char"))
         return self._accept_token(self._symbols[char], None, self.at + 1)
 
     def _number(self, text: str, is_float: bool, end: int) -> TokenType:
         if len(text) > _DIGITS_MAX:
-            raise self.fault("number has too many digits")
+            raise self.build_error("number has too many digits")
         if is_float:
             return self._accept_token("FLOAT", float(text), end)
         digits = text.lstrip("-").lower()
@@ -176,10 +176,10 @@ class Lexer:
         try:
             value = int(digits, base)
         except ValueError:
-            raise self.fault("illegal octal number") from None
+            raise self.build_error("illegal octal number") from None
         value = -value if text.startswith("-") else value
         if not -(1 << 63) <= value < 1 << 63:
-            raise self.fault("number is out of range")
+            raise self.build_error("number is out of range")
         return self._accept_token("NUMBER", value, end)
 
     def _scan_string(self) -> TokenType:
@@ -188,9 +188,9 @@ class Lexer:
         try:
             value = decode_string(self._text[self.at + 1 : end - 1])
         except EscapeInvalid as error:
-            raise self.fault(str(error), self.at + 1 + error.offset) from None
+            raise self.build_error(str(error), self.at + 1 + error.offset) from None
         except ValueError as error:
-            raise self.fault(str(error)) from None
+            raise self.build_error(str(error)) from None
         return self._accept_token("STRING", value, end)
 
     def _find_string_end(self) -> int:
@@ -201,7 +201,7 @@ class Lexer:
                 at = found.end()
             char = text[at : at + 1]
             if char == "" or (char == "\n" and braces == 0):
-                raise self.fault("literal not terminated", at)
+                raise self.build_error("literal not terminated", at)
             at += 1
             if char == '"' and braces == 0:
                 return at
@@ -218,13 +218,13 @@ class Lexer:
         text = self._text
         head = _HEREDOC_HEAD.match(text, self.at)
         if head is None:
-            raise self.fault("heredoc expected second '<', didn't see it")
+            raise self.build_error("heredoc expected second '<', didn't see it")
         if text[head.end() : head.end() + 1] == "":
-            raise self.fault("heredoc not terminated")
+            raise self.build_error("heredoc not terminated")
         if text[head.end()] != "\n":
-            raise self.fault("invalid characters in heredoc anchor")
+            raise self.build_error("invalid characters in heredoc anchor")
         if not head[2]:
-            raise self.fault("zero-length heredoc anchor")
+            raise self.build_error("zero-length heredoc anchor")
         start = at = head.end() + 1
         while True:
             newline = text.find("\n", at)
@@ -232,7 +232,7 @@ class Lexer:
             if text[at:end].strip(" \t\r\v\f") == head[2] and text[at:end].rstrip("\r").endswith(head[2]):
                 break
             if newline < 0:
-                raise self.fault("heredoc not terminated")
+                raise self.build_error("heredoc not terminated")
             at = newline + 1
         value = decode_heredoc(text[start:at], text[at:end].rstrip("\r").removesuffix(head[2]), head[1] == "-")
         return self._accept_token("HEREDOC", value, end)
@@ -242,11 +242,11 @@ class Lexer:
         if text[at] == '"':
             found = _JSON_STRING.match(text, at)
             if found is None:
-                raise self.fault("literal not terminated")
+                raise self.build_error("literal not terminated")
             try:
                 value = decode_json_string(found[1])
             except ValueError as error:
-                raise self.fault(str(error)) from None
+                raise self.build_error(str(error)) from None
             return self._accept_token("STRING", value, found.end())
         if found := _JSON_NUMBER.match(text, at):
             return self._number(found[0], bool(found[1] or found[2]), found.end())

@@ -44,12 +44,14 @@ class _Scanner:
     def _descend(self) -> None:
         self._depth_left -= 1
         if self._depth_left < 0:
-            raise self._lexer.fault("nested too deeply")
+            raise self._lexer.build_error("nested too deeply")
 
     def _build_token_error(self, kind: TokenType) -> HCLError:
         lexer = self._lexer
         position = self._source.position(lexer.at)
-        return lexer.misplaced(f"Unknown token: {position} {kind} {self._source.text[lexer.at : lexer.end]}")
+        return lexer.build_unexpected_token_error(
+            f"Unknown token: {position} {kind} {self._source.text[lexer.at : lexer.end]}"
+        )
 
 
 class _Reader(_Scanner):
@@ -65,7 +67,7 @@ class _Reader(_Scanner):
         while kind != end:
             if kind == "EOF":
                 lexer.next()
-                raise lexer.fault("object expected closing RBRACE got: EOF")
+                raise lexer.build_error("object expected closing RBRACE got: EOF")
             items.append(self._parse_item(kind))
             kind = lexer.next()
             if kind == "COMMA":
@@ -83,7 +85,7 @@ class _Reader(_Scanner):
             return Item(tuple(keys), self._value(), assigned_at)
         if kind == "LBRACE" and keys:
             return Item(tuple(keys), self._parse_object(), -1)
-        raise lexer.misplaced(_describe_item_error(kind, keys))
+        raise lexer.build_unexpected_token_error(_describe_item_error(kind, keys))
 
     def _value(self) -> Value:
         kind = self._lexer.next()
@@ -95,7 +97,7 @@ class _Reader(_Scanner):
         if kind == "LBRACE":
             return self._parse_object()
         raise (
-            self._lexer.fault("a value is missing at the end of the text")
+            self._lexer.build_error("a value is missing at the end of the text")
             if kind == "EOF"
             else self._build_token_error(kind)
         )
@@ -118,7 +120,7 @@ class _Reader(_Scanner):
                 needs_comma = False
                 continue
             if needs_comma:
-                raise lexer.misplaced(f"error parsing list, expected comma or list end, got: {kind}")
+                raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
             needs_comma = True
             literal = _LITERALS.get(kind)
             if literal is not None:
@@ -128,7 +130,7 @@ class _Reader(_Scanner):
             elif kind == "LBRACK":
                 items.append(self._list())
             else:
-                raise lexer.misplaced(f"unexpected token while parsing list: {kind}")
+                raise lexer.build_unexpected_token_error(f"unexpected token while parsing list: {kind}")
         self._depth_left += 1
         return ListValue(tuple(items), at, self._source)
 
@@ -154,7 +156,7 @@ class _JSONReader(_Scanner):
         made = self._parse_object()
         kind = self._lexer.next()
         if kind != "EOF":
-            raise self._lexer.misplaced(f"expected: EOF got: {kind}")
+            raise self._lexer.build_unexpected_token_error(f"expected: EOF got: {kind}")
         return made
 
     def _value(self, kind: TokenType) -> Value:
@@ -175,18 +177,18 @@ class _JSONReader(_Scanner):
         kind = lexer.next()
         while kind != "RBRACE":
             if kind != "STRING":
-                raise lexer.misplaced(f"expected: STRING got: {kind}")
+                raise lexer.build_unexpected_token_error(f"expected: STRING got: {kind}")
             key = Key(str(lexer.value), lexer.at, lexer.end, self._source)
             kind = lexer.next()
             if kind != "COLON":
-                raise lexer.misplaced(f"expected: COLON got: {kind}")
+                raise lexer.build_unexpected_token_error(f"expected: COLON got: {kind}")
             colon = lexer.at
             items.append(Item((key,), self._value(lexer.next()), colon))
             kind = lexer.next()
             if kind == "COMMA":
                 kind = lexer.next()
             elif kind != "RBRACE":
-                raise lexer.misplaced(f"object expected closing RBRACE got: {kind}")
+                raise lexer.build_unexpected_token_error(f"object expected closing RBRACE got: {kind}")
         self._depth_left += 1
         return ObjectValue(tuple(items), at, self._source, is_json=True)
 
@@ -202,6 +204,6 @@ class _JSONReader(_Scanner):
             if kind == "COMMA":
                 kind = lexer.next()
             elif kind != "RBRACK":
-                raise lexer.misplaced(f"error parsing list, expected comma or list end, got: {kind}")
+                raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
         self._depth_left += 1
         return ListValue(tuple(items), at, self._source)

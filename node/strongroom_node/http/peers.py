@@ -61,7 +61,9 @@ class PeerRequests:
             return await peers.answer(forwarded)
         if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
             keeper = core.keeper
-            return await seal_peers.handle_peer_request(forwarded, keeper.custody, keeper.staged, gateway.fresh)
+            return await seal_peers.handle_peer_request(
+                forwarded, keeper.custody, keeper.staged, gateway.obtain_read_index
+            )
         if forwarded.header.get(KIND) == audit_find.PEER_REQUEST_KIND:
             return await audit_find.handle_peer_request(core, forwarded.payload)
         if not core.is_active:

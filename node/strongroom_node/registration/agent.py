@@ -33,13 +33,15 @@ class ConsulAgent:
 
     async def put(self, path: str, body: object = None) -> bytes:
         """Send a PUT and return the response body. Raises ConsulRequestFailed."""
-        return await self._ask("PUT", path, b"" if body is None else msgspec.json.encode(body), REQUEST_TIMEOUT_SECONDS)
+        return await self._send_request(
+            "PUT", path, b"" if body is None else msgspec.json.encode(body), REQUEST_TIMEOUT_SECONDS
+        )
 
     async def get(self, path: str, seconds: float = 0.0) -> bytes:
         """Send a GET and return the response body. `seconds` extends the timeout. Raises ConsulRequestFailed."""
-        return await self._ask("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)
+        return await self._send_request("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)
 
-    async def _ask(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
+    async def _send_request(self, method: str, path: str, body: bytes | None, seconds: float) -> bytes:
         token, address = self.token or self._read_token(), self.unix_socket or self.base
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
         url = f"{self.base}/v1/{path}"

@@ -98,7 +98,7 @@ class ConsulLock:
         try:
             while True:
                 try:
-                    await self._turn()
+                    await self._run_iteration()
                     is_failing = False
                 except ConsulRequestFailed as error:
                     self.is_held = False
@@ -113,7 +113,7 @@ class ConsulLock:
         finally:
             await self._destroy_session()
 
-    async def _turn(self) -> None:
+    async def _run_iteration(self) -> None:
         """Acquire the lock and hold it while it is useful, or else wait for it to change.
 
         Raises ConsulRequestFailed.

@@ -17,27 +17,27 @@ class SealStanza:
     kind: str
     settings: Mapping[str, Any] = field(repr=False)
 
-    def text(self, name: str, default: str = "") -> str:
+    def get_string(self, name: str, default: str = "") -> str:
         """Return a string setting, or the default if it is empty. Raises SealConfigInvalid for another type."""
         value = self.settings.get(name, "")
         if not isinstance(value, str):
-            raise self.invalid(f"{name} must be a string")
+            raise self.build_error(f"{name} must be a string")
         return value or default
 
-    def required(self, name: str) -> str:
+    def require_string(self, name: str) -> str:
         """Return a required string setting. Raises SealConfigInvalid."""
-        value = self.text(name)
+        value = self.get_string(name)
         if not value:
-            raise self.invalid(f"{name} is required")
+            raise self.build_error(f"{name} is required")
         return value
 
-    def flag(self, name: str) -> bool:
+    def get_boolean(self, name: str) -> bool:
         """Return a boolean setting, which defaults to false. Raises SealConfigInvalid."""
         value = str(self.settings.get(name, "")).strip().lower()
         if value not in _TRUE | _FALSE:
-            raise self.invalid(f"{name} must be true or false")
+            raise self.build_error(f"{name} must be true or false")
         return value in _TRUE
 
-    def invalid(self, reason: str) -> SealConfigInvalid:
+    def build_error(self, reason: str) -> SealConfigInvalid:
         """Build the error for an invalid stanza."""
         return SealConfigInvalid(f'seal "{self.kind}": {reason}')

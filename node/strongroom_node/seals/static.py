@@ -84,14 +84,14 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] | None = N
 def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
     """Create the seal from its stanza. Raises SealConfigInvalid."""
     stanza = SealStanza("static", settings)
-    current_id = stanza.required("current_key_id")
-    keys = {current_id: read_key("current_key", stanza.required("current_key"))}
-    previous_id, previous = stanza.text("previous_key_id"), stanza.text("previous_key")
+    current_id = stanza.require_string("current_key_id")
+    keys = {current_id: read_key("current_key", stanza.require_string("current_key"))}
+    previous_id, previous = stanza.get_string("previous_key_id"), stanza.get_string("previous_key")
     if bool(previous_id) != bool(previous):
-        raise stanza.invalid("previous_key and previous_key_id belong together")
+        raise stanza.build_error("previous_key and previous_key_id belong together")
     if previous_id:
         if previous_id == current_id:  # a blob's key ID would be ambiguous
-            raise stanza.invalid("current_key_id and previous_key_id must differ")
+            raise stanza.build_error("current_key_id and previous_key_id must differ")
         keys[previous_id] = read_key("previous_key", previous)
     return StaticSeal(current_id, keys)
 

@@ -67,7 +67,7 @@ def build_join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
             port=join.auto_join_port or API_PORT,
         )
         try:
-            targets.append(target.checked())
+            targets.append(target.validate())
         except BadRequest as error:
             raise ConfigInvalid(f"retry_join: {'; '.join(error.messages)}") from error
     return tuple(targets)

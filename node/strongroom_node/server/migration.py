@@ -53,7 +53,7 @@ def read_storage(paths: Sequence[str], environ: Mapping[str, str], name: str) ->
             if given := source.tree.find("cluster_addr"):
                 cluster_addr = values.read_string("cluster_addr", given)
         except HCLError as error:
-            raise report.invalid(error) from None
+            raise report.build_error(error) from None
     if found is None:
         raise ConfigInvalid(f"the configuration has no {name}")
     if found.type not in TRANSFERS:

@@ -89,9 +89,9 @@ class ServerNode:
         self.folder = get_storage_directory(self.config)
         kind = "inmem" if self.config.storage is None else self.config.storage.type
         opened = find_storage(kind).open(StorageContext(self.config, self.folder, self.fail, self._handle_peer_request))
-        shared = opened.store.shared
+        shared = opened.store.shared_backend
         workers = count_spare_cores() if self.config.workers < 0 else self.config.workers
-        board = NodeSharedMemory.make() if workers and shared is not None else None
+        board = NodeSharedMemory.create() if workers and shared is not None else None
         config = build_core_config(self.config, options, root_token)
         self.core = create_core(
             opened.store, seal, config, old_seal=old_seal, host=self._build_host(board), make_side=opened.make_side
@@ -166,7 +166,7 @@ class ServerNode:
         for number, config in enumerate(self.config.listeners):
             create_bootstrap_certificate(config)
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
-            await listener.start(None if self.workers is None else partial(self.workers.deal, number))
+            await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
             self.listeners.append(listener)
         if self.core.cluster.peers is not None and self.core.keeper.is_sealed:
             check_cluster_prerequisites(self.config)
@@ -242,7 +242,7 @@ class ServerNode:
 
     def _renew_workers(self) -> None:
         if self.workers is not None:
-            self.workers.renew()
+            self.workers.reload_settings()
 
     # --- reload
 
@@ -258,7 +258,7 @@ class ServerNode:
             return False
         for notice in plan.loaded.notices:
             _log.warning(str(notice))
-        wanted = plan_reload(self.config, self.kept_by_flags(plan.config))
+        wanted = plan_reload(self.config, self.apply_flag_overrides(plan.config))
         self.config = wanted.config
         if "log_level" in wanted.changed:
             self._log.configure_level(wanted.config.log_level)
@@ -271,7 +271,7 @@ class ServerNode:
         _log.info("configuration reloaded", changed=",".join(wanted.changed))
         return is_good
 
-    def kept_by_flags(self, config: ServerConfig) -> ServerConfig:
+    def apply_flag_overrides(self, config: ServerConfig) -> ServerConfig:
         """Return the configuration to reload. `-dev-tls` keeps the running one, as no file names its certificates."""
         return config if not self.options.dev_tls else self.config
 

@@ -24,7 +24,7 @@ def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal,
     disabled = next((stanza for stanza in stanzas if stanza.disabled), None)
     seal = create_seal(active.type, active.settings)
     if seal.stores_keys:
-        seal = MeteredSeal(seal, metrics.seal_called)
+        seal = MeteredSeal(seal, metrics.record_seal_call)
     return seal, None if disabled is None else create_seal(disabled.type, disabled.settings)
 
 

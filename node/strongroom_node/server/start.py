@@ -71,7 +71,7 @@ async def _serve_node(
     options: ServerOptions, plan: ServerPlan, log: ServerLog, certificates: DevCertificates | None
 ) -> int:
     loop = asyncio.get_running_loop()
-    log.watch(loop)
+    log.capture_loop_exceptions(loop)
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or random_root_token()) if options.dev else ""

@@ -43,8 +43,8 @@ async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]
     store = open_store(_require_directory(config))
     try:
         await store.start()
-        if store.shared is not None:
-            with open_state(store.shared) as state:
+        if store.shared_backend is not None:
+            with open_state(store.shared_backend) as state:
                 yield state
     finally:
         await store.close()
@@ -82,7 +82,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
         )
     await store.enter(None)
     if not store.log.is_active:
-        await store.log.next_change(SOLE_VOTER_TIMEOUT_SECONDS)
+        await store.log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
     if not store.log.is_active:
         raise TransferRejected("this node does not become active by itself: start it once, and stop it again")
 

@@ -23,12 +23,12 @@ def _get_schedules(engine: "SystemEngine") -> AutoSnapshots:
 
 async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the snapshot schedules."""
-    return listing(_get_schedules(engine).names())
+    return listing(_get_schedules(engine).list_names())
 
 
 async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a snapshot schedule."""
-    schedule = _get_schedules(engine).schedule(str(request.get("name")))
+    schedule = _get_schedules(engine).get_schedule(str(request.get("name")))
     if schedule is None:
         return None
     return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _CONFIG_FIELDS}})
@@ -52,10 +52,10 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
     schedules, name = _get_schedules(engine), str(request.get("name"))
-    schedule = schedules.schedule(name)
+    schedule = schedules.get_schedule(name)
     if schedule is None:
         return None
-    outcome, attempt = schedules.outcome(name), schedules.attempt(name)
+    outcome, attempt = schedules.get_status(name), schedules.get_attempt(name)
     return Response(
         data={
             "consecutive_errors": outcome.errors,

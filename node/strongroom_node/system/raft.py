@@ -61,7 +61,7 @@ async def demote_peer(engine: "SystemEngine", request: Request) -> None:
 
 async def issue_join_challenge(engine: "SystemEngine", request: Request) -> Response:
     """Issue the challenge that a joining node must decrypt."""
-    return Response(data=require_raft_cluster(engine).admission.challenge(_parse_server_id(request)))
+    return Response(data=require_raft_cluster(engine).admission.issue_challenge(_parse_server_id(request)))
 
 
 async def verify_join_answer(engine: "SystemEngine", request: Request) -> Response:
@@ -75,7 +75,7 @@ async def verify_join_answer(engine: "SystemEngine", request: Request) -> Respon
     challenged, proof = str(request.get("challenge", "")), str(request.get("answer", ""))
     if not challenged or not proof:
         raise BadRequest("no answer provided")
-    return Response(data=await require_raft_cluster(engine).admission.answer(candidate, challenged, proof))
+    return Response(data=await require_raft_cluster(engine).admission.admit_node(candidate, challenged, proof))
 
 
 async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Response:

@@ -24,7 +24,7 @@ def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
 
 async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
     """Stream a snapshot archive."""
-    return Response(stream=Stream(require_snapshot_support(engine).snapshots.pieces(), GZIP))
+    return Response(stream=Stream(require_snapshot_support(engine).snapshots.open_stream(), GZIP))
 
 
 async def restore_snapshot(engine: "SystemEngine", request: Request) -> None:

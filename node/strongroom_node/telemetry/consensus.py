@@ -78,7 +78,7 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
 def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable[MetricReading]:
     """Yield the follower and autopilot readings, which only the active node has."""
     last_index = store.log.last_index
-    for peer in store.log.peers():
+    for peer in store.log.list_peers():
         if not peer.is_leader:
             labels: Labels = (("peer_id", peer.node_id),)
             lag = max(0, last_index - peer.last_index)
@@ -93,12 +93,12 @@ def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable
 
 def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading]:
     """Yield each schedule's last save time, which is replicated and survives restarts, and its local disk usage."""
-    for name in schedules.names():
-        schedule = schedules.schedule(name)
+    for name in schedules.list_names():
+        schedule = schedules.get_schedule(name)
         if schedule is None:
             continue
         labels = (("snapshot_config_name", name),)
-        if ended := int(schedules.outcome(name).ended):
+        if ended := int(schedules.get_status(name).ended):
             yield MetricReading("autosnapshots.last.success.time", ended, labels)
         if name not in schedules.usage:
             continue
@@ -109,5 +109,5 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
 
 
 def _get_latest_value(ring: ObservationRing) -> float:
-    values = ring.newest(1)
+    values = ring.get_latest(1)
     return values[0] if values else 0.0

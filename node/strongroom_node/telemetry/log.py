@@ -100,7 +100,7 @@ class _Logger(structlog.BoundLoggerBase):
 
     def _log_event(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
         named: _Named = self._logger
-        if number >= named.log.number_of(named.name):
+        if number >= named.log.get_threshold(named.name):
             self._proxy_to_logger(level, event, **fields)
 
 
@@ -132,7 +132,7 @@ class ServerLog:
 
     # --- levels
 
-    def number_of(self, name: str) -> int:
+    def get_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold: the lowest level that is written or sent to a listener."""
         found = self._numbers.get(name)
         if found is not None:
@@ -143,7 +143,7 @@ class ServerLog:
         return min(self._get_output_threshold(name), self._tapped)
 
     @property
-    def number_of_any(self) -> int:
+    def lowest_threshold(self) -> int:
         """Return the lowest numeric threshold of all loggers."""
         return min(self._tapped, *(self._get_output_threshold(name) for name in self._names))
 
@@ -195,7 +195,7 @@ class ServerLog:
         if self._file is not None:
             self._file.write(line)
 
-    def tap(self, listener: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
+    def subscribe(self, listener: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
         """Call `listener` with every message at or above `level`, and return a function that unsubscribes it.
 
         The listener also receives messages below the configured log level. It may be called from any thread.
@@ -245,7 +245,7 @@ class ServerLog:
         root = logging.getLogger()
         root.handlers[:] = [handler for handler in root.handlers if not isinstance(handler, _StdlibBridge)]
 
-    def watch(self, loop: asyncio.AbstractEventLoop) -> None:
+    def capture_loop_exceptions(self, loop: asyncio.AbstractEventLoop) -> None:
         """Log unhandled event loop exceptions by type and location. asyncio's handler would print their messages."""
 
         def handle(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -286,5 +286,5 @@ class _StdlibBridge(logging.Handler):
         if record.exc_info and record.exc_info[1] is not None:
             fields["trace"] = format_exception(record.exc_info[1])
         name = record.name.split(".")[0]
-        if LEVELS[level] >= self._log.number_of(name):
+        if LEVELS[level] >= self._log.get_threshold(name):
             self._log.write(level, name, str(record.msg) if fields else record.getMessage(), fields)

@@ -110,7 +110,7 @@ class Metrics:
         """Set a gauge. Prefer `readings` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
 
-    def handled(self, request: Request, response: Response | None, seconds: float) -> None:
+    def record_handled(self, request: Request, response: Response | None, seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""
         mount = request.mount
         if mount is None:
@@ -121,7 +121,7 @@ class Metrics:
         self.request(seconds, mount.path, request.operation, is_login)
         auth = response.auth if response is not None else None
         if auth is not None and auth.client_token and mount.is_auth and not request.relative.startswith("renew"):
-            self.token_created(mount.type, mount.path, auth.lease_duration, auth.token_type)
+            self.record_token_created(mount.type, mount.path, auth.lease_duration, auth.token_type)
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
         """Record a request's duration. `mount_path` is empty if no mount handled it."""
@@ -134,11 +134,11 @@ class Metrics:
                 route.observe(milliseconds)
 
     @property
-    def answered(self) -> int:
+    def handled_count(self) -> int:
         """Return the number of requests handled so far, excluding logins."""
         return self._requests.count
 
-    def token_created(self, method: str, mount_path: str, ttl_seconds: float, token_type: str) -> None:
+    def record_token_created(self, method: str, mount_path: str, ttl_seconds: float, token_type: str) -> None:
         """Count a new token."""
         self.counter(
             "token.creation",
@@ -149,7 +149,7 @@ class Metrics:
             token_type=token_type,
         ).add()
 
-    def seal_called(self, operation: str, seconds: float, is_failed: bool) -> None:
+    def record_seal_call(self, operation: str, seconds: float, is_failed: bool) -> None:
         """Record a call to the seal to `encrypt` or `decrypt` a key."""
         self.counter(f"seal.{operation}").add()
         self.counter(f"seal.{operation}.error").add(float(is_failed))
@@ -181,22 +181,22 @@ class Metrics:
         for _, watched in self.watched:
             watched.tick()
 
-    def forget_routes(self, mount_paths: Iterable[str]) -> None:
+    def drop_unmounted_routes(self, mount_paths: Iterable[str]) -> None:
         """Drop the series of mounts that are not in `mount_paths`."""
         known = set(mount_paths)
 
         def is_gone(labels: Labels) -> bool:
             return any(name in {"mount", "mount_point"} and value not in known for name, value in labels)
 
-        self._routes.forget(lambda route: route[1] not in known)
+        self._routes.remove_where(lambda route: route[1] not in known)
         for counters in self._counters.values():
-            counters.forget(is_gone)
+            counters.remove_where(is_gone)
         for summaries in self._summaries.values():
-            summaries.forget(is_gone)
+            summaries.remove_where(is_gone)
 
     # --- reading
 
-    def families(self) -> list[MetricFamily]:
+    def collect_families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
         shown = []
         for family in self._collect_families():
@@ -219,12 +219,12 @@ class Metrics:
         if wanted == "prometheus":
             if not self.settings.prometheus_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
-            text = render_prometheus(self.families()) + render_process_metrics(self._pids())
+            text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
             return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
         if wanted:
             shown = json.dumps(wanted[:64])
             return EncodedResponse(400, f"metric response format {shown} unknown".encode(), "text/plain")
-        return EncodedResponse(200, render_json_summary(self.families(), self._now()))
+        return EncodedResponse(200, render_json_summary(self.collect_families(), self._now()))
 
     def _collect_families(self) -> Iterator[MetricFamily]:
         yield self._build_summary_family("core.handle_request", self._requests)

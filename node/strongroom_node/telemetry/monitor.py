@@ -35,7 +35,7 @@ class LogStream:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield chunks, each with all lines logged since the previous one."""
-        self._leave = self._log.tap(self._buffer_entry, self._level)
+        self._leave = self._log.subscribe(self._buffer_entry, self._level)
         self._changed()
         yield b""  # start the response immediately
         while True:

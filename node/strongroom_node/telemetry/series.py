@@ -169,7 +169,7 @@ class ObservationSource(Protocol):
     count: int
     total: float
 
-    def newest(self, count: int) -> list[float]:
+    def get_latest(self, count: int) -> list[float]:
         """Return up to `count` of the latest observations."""
         ...
 
@@ -195,7 +195,7 @@ class WatchedSummary(_BaseSummary):
         return self._observed.total * self._scale
 
     def _get_latest_values(self, count: int) -> list[float]:
-        return [value * self._scale for value in self._observed.newest(count)]
+        return [value * self._scale for value in self._observed.get_latest(count)]
 
 
 class BoundedSeries(Generic[K, S]):
@@ -218,7 +218,7 @@ class BoundedSeries(Generic[K, S]):
             found = self.kept[key] = self._make()
         return found
 
-    def forget(self, is_gone: Callable[[K], bool]) -> None:
+    def remove_where(self, is_gone: Callable[[K], bool]) -> None:
         """Delete the series whose keys satisfy `is_gone`, which frees capacity for others."""
         for key in [key for key in self.kept if is_gone(key)]:
             del self.kept[key]

@@ -125,7 +125,7 @@ class UsageCollector:
     def _drop_unmounted_series(self) -> None:
         try:
             if not self._core.parts.barrier.is_sealed:
-                self._metrics.forget_routes(self._core.parts.mounts.all())
+                self._metrics.drop_unmounted_routes(self._core.parts.mounts.all())
         except StorageError:  # sealed meanwhile; retry at the next interval
             return
 

@@ -47,7 +47,7 @@ class AuditForwarder:
             except (RecordLost, ClusterError) as error:
                 ticket.fail(RecordLost(str(error)))
             else:
-                ticket.settle(0)
+                ticket.resolve(0)
         self._sending = None
 
 

@@ -65,14 +65,14 @@ class WorkerHandlers:
         self._kinds: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
             NODE_REQUEST[KIND]: self._handle_local_request,
-            STARTUP[KIND]: self._order,
+            STARTUP[KIND]: self._build_startup_settings,
             ROOT_KEY[KIND]: self._send_root_key,
             SETTINGS[KIND]: self._send_settings,
             REPORT[KIND]: self._record_report,
             RECORDS[KIND]: self._store_audit_records,
         }
 
-    async def answer(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
+    async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
         """Dispatch a worker's message by kind, and return the reply."""
         try:
             return await self._kinds[forwarded.header[KIND]](process, forwarded.payload)
@@ -81,15 +81,15 @@ class WorkerHandlers:
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
             return pack_response(build_exception_response(error))
 
-    def take_back(self, message: bytes, client: socket.socket) -> None:
+    def accept_returned_connection(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
         number, peer = decode_connection(message)
         self._listeners[number].adopt_connection(client, peer, is_inside=True)
 
-    def write(self, process: "WorkerProcess", message: bytes) -> None:
+    def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
         logged = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)
-        if LEVELS[logged.level] >= self._log.number_of(logged.name):
+        if LEVELS[logged.level] >= self._log.get_threshold(logged.name):
             self._log.write(logged.level, logged.name, logged.event, {**logged.fields, "worker": process.pid})
 
     # --- handlers by message kind
@@ -112,7 +112,7 @@ class WorkerHandlers:
         answer = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
         return pack_response(answer if isinstance(answer, EncodedResponse) else await answer)
 
-    async def _order(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _build_startup_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
         orders = StartupSettings(
@@ -126,14 +126,14 @@ class WorkerHandlers:
 
     async def _send_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
-        return ForwardedResponse({}, self._core.parts.barrier.keys.successor())
+        return ForwardedResponse({}, self._core.parts.barrier.keys.export_root_key())
 
     async def _send_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         return ForwardedResponse({}, msgpack.encode(self._collect_settings()))
 
     def _collect_settings(self) -> WorkerSettings:
         return WorkerSettings(
-            [serialize_listener(listener.settings) for listener in self._listeners], self._log.number_of_any
+            [serialize_listener(listener.settings) for listener in self._listeners], self._log.lowest_threshold
         )
 
     async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:

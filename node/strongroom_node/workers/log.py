@@ -19,7 +19,7 @@ class ForwardedLog(ServerLog):
         self.verbosity = LEVELS["info"]
         self._send = send
 
-    def number_of(self, name: str) -> int:  # noqa: ARG002  -- see above
+    def get_threshold(self, name: str) -> int:  # noqa: ARG002  -- see above
         """Return the lowest level that is sent."""
         return self.verbosity
 

@@ -80,10 +80,10 @@ class WorkerMetrics(Metrics):
         super().__init__()
         self._handled: dict[tuple[str, str, bool], list[float]] = {}
 
-    def handled(self, request: Request, response: Response | None, seconds: float) -> None:
+    def record_handled(self, request: Request, response: Response | None, seconds: float) -> None:
         """Record a request, unless it was forwarded and the core process has already counted it."""
         if not request.is_forwarded:
-            super().handled(request, response, seconds)
+            super().record_handled(request, response, seconds)
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
         """Record a request's duration for the next report."""
@@ -128,7 +128,7 @@ def build_pipeline(
     gateway = WorkerGateway(mirror.log, pipeline.handle, parts, forward)
     mirror.log.on_replaced.append(parts.router.close_engines)
     return WorkerPipeline(
-        parts, RequestDispatcher(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.look
+        parts, RequestDispatcher(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.poll_changes
     )
 
 

@@ -68,14 +68,14 @@ class WorkerPool:
         """Tell all workers to finish their requests and exit; see `Listener.drain`."""
         self.may_begin.clear()
         for process in self._processes:
-            process.leave(seconds, idle_seconds)
+            process.request_shutdown(seconds, idle_seconds)
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + RESTART_DELAY_SECONDS)
 
-    def renew(self) -> None:
+    def reload_settings(self) -> None:
         """Tell all workers to reload their settings."""
         for process in self._processes:
-            process.renew()
+            process.reload_settings()
 
     def in_flight(self) -> dict[str, Any]:
         """Return the workers' in-flight requests as of their last reports."""
@@ -85,7 +85,7 @@ class WorkerPool:
         """Return the workers' process IDs."""
         return [process.pid for process in self._processes]
 
-    def deal(self, listener: int, client: socket.socket, peer: Peer) -> bool:
+    def assign_connection(self, listener: int, client: socket.socket, peer: Peer) -> bool:
         """Hand a connection to the next worker. Return False if the core process must serve it.
 
         That is the case on the core process's own turn, or if the selected worker's channel is full.
@@ -93,7 +93,7 @@ class WorkerPool:
         ready = [process for process in self._processes if process.is_ready]
         self._dealt += 1
         turn = self._dealt % (len(ready) + self.own_turns) if ready else 0
-        if turn >= len(ready) or not ready[turn].take(encode_connection(listener, peer), client):
+        if turn >= len(ready) or not ready[turn].send_connection(encode_connection(listener, peer), client):
             return False
         client.close()
         return True
@@ -131,7 +131,7 @@ class WorkerPool:
     async def _serve_worker(self, process: WorkerProcess) -> None:
         """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""
         await process.run()
-        self._backend.forget_dead_readers()
+        self._backend.clear_stale_readers()
 
     def _publish_standing(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""

@@ -44,7 +44,7 @@ class WorkerProcess:
         self._log = log
         self._ended = asyncio.Event()
         self._has_sealed = asyncio.Event()
-        self._receiver = ForwardReceiver(partial(answers.answer, self), LOCAL_PEER.__eq__, RejectionLog())
+        self._receiver = ForwardReceiver(partial(answers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
         ours, theirs = create_socket_pair(socket.SOCK_SEQPACKET)
         self._requests, requests = create_socket_pair(socket.SOCK_STREAM)
         inherited = (theirs.fileno(), requests.fileno(), board)
@@ -71,20 +71,20 @@ class WorkerProcess:
     async def run(self) -> None:
         """Serve the worker's requests until it exits."""
         loop = asyncio.get_running_loop()
-        await loop.create_unix_connection(self._receiver.make_link, sock=self._requests)
+        await loop.create_unix_connection(self._receiver.create_link, sock=self._requests)
         await self._ended.wait()
         await loop.run_in_executor(None, self._process.wait)
         await self._receiver.close()
 
-    def take(self, message: bytes, client: socket.socket) -> bool:
+    def send_connection(self, message: bytes, client: socket.socket) -> bool:
         """Hand over a connection. Return False if the worker is not ready or its channel is full."""
         return self.is_ready and self._channel.send(message, client)
 
-    def renew(self) -> None:
+    def reload_settings(self) -> None:
         """Notify the worker that its settings have changed."""
         self._channel.send(SETTINGS_CHANGED)
 
-    def leave(self, seconds: float, idle_seconds: float) -> None:
+    def request_shutdown(self, seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""
         is_ready, self.is_ready = self.is_ready, False
         if not (is_ready and self._channel.send(SHUTDOWN.pack(b"l", seconds, idle_seconds))):
@@ -117,16 +117,16 @@ class WorkerProcess:
 
     def _handle_message(self, message: bytes, handed: socket.socket | None) -> None:
         if handed is not None:
-            self._answers.take_back(message, handed)
+            self._answers.accept_returned_connection(message, handed)
         elif message == READ_INDEX_REQUEST:
-            self._receiver.own(self._confirm_read_index())
+            self._receiver.start_task(self._confirm_read_index())
         elif message == READY:
             self.is_ready = self.has_served = True
             _log.info("worker serves", pid=self.pid)
         elif message == SEAL:
             self._has_sealed.set()
         else:
-            self._answers.write(self, message)
+            self._answers.write_log_message(self, message)
 
     async def _confirm_read_index(self) -> None:
         """Confirm a read index for all requests that are waiting in the worker."""

@@ -19,7 +19,7 @@ class WorkerReadIndex:
         self._waiting: list[asyncio.Future[int]] = []
         self._is_scheduled = False
 
-    async def ask(self) -> int:
+    async def request_read_index(self) -> int:
         """Wait for a read index and return the store's era. Raises ProposalRejected if it cannot be confirmed."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[int] = loop.create_future()
@@ -29,7 +29,7 @@ class WorkerReadIndex:
             loop.call_soon(self._next)
         return await answered
 
-    def answered(self, era: int) -> None:
+    def on_response(self, era: int) -> None:
         """Complete the request in flight with the store's era, or fail it if `era` is -1."""
         asked, self._asked = self._asked, []
         if self._waiting:
@@ -46,4 +46,4 @@ class WorkerReadIndex:
         self._is_scheduled = False
         self._asked, self._waiting = self._waiting, []
         if not self._send():
-            self.answered(-1)
+            self.on_response(-1)

@@ -78,7 +78,7 @@ class WorkerService:
     async def run(self) -> None:
         """Serve until told to exit. Any earlier failure is logged and stops the worker."""
         self._log.install()
-        self._log.watch(asyncio.get_running_loop())
+        self._log.capture_loop_exceptions(asyncio.get_running_loop())
         try:
             if await self._open():
                 await self._serve()
@@ -96,9 +96,9 @@ class WorkerService:
         orders = msgpack.decode(answer.payload, type=StartupSettings)
         if orders.locks_memory:
             self._lock_memory(Path(orders.store))
-        mirror = MirrorStore(Path(orders.store), self._questions.ask, lambda: self._board.standing)
+        mirror = MirrorStore(Path(orders.store), self._questions.request_read_index, lambda: self._board.standing)
         mirror.log.on_applied.append(partial(self._follow_keys, mirror.barrier.keys.refresh))
-        mirror.log.on_replaced.append(partial(self._follow_keys, mirror.barrier.replaced))
+        mirror.log.on_replaced.append(partial(self._follow_keys, mirror.barrier.on_store_replaced))
         await mirror.start()
         mirror.barrier.unseal(orders.root_key)
         self._mirror = mirror
@@ -114,7 +114,7 @@ class WorkerService:
         return True
 
     async def _serve(self) -> None:
-        self._background.start("look", self._look)
+        self._background.start("look", self._poll_store)
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()
         self._channel.send(READY)
@@ -134,9 +134,9 @@ class WorkerService:
 
     # --- background tasks
 
-    async def _look(self) -> None:
+    async def _poll_store(self) -> None:
         while self._mirror is not None:
-            self._mirror.log.look()
+            self._mirror.log.poll_changes()
             trim_seconds = self._mirror.backend.trim()
             if self._mirror.barrier.keys.is_behind:
                 await self._fetch_root_key(self._mirror.barrier)
@@ -147,7 +147,7 @@ class WorkerService:
         try:
             answer = await self._sender.forward("", "", ROOT_KEY, b"", REQUEST_TIMEOUT_SECONDS)
             if not answer.header:
-                barrier.keys.inherit(answer.payload)
+                barrier.keys.import_root_key(answer.payload)
         except (ClusterError, StorageError) as error:
             _log.debug("no root key", error=type(error).__name__)
 
@@ -199,7 +199,7 @@ class WorkerService:
             self._seal()
             self._channel.send(SEAL)
         elif message[:1] == b"a":
-            self._questions.answered(ERA.unpack(message)[1])
+            self._questions.on_response(ERA.unpack(message)[1])
         elif message[:1] == b"l":
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 

@@ -23,7 +23,7 @@ class NodeSharedMemory:
         self._numbers = self._memory[: _KEY.start].cast("q")  # aligned 8-byte values: access is atomic
 
     @classmethod
-    def make(cls) -> Self:
+    def create(cls) -> Self:
         """Create the shared memory. It is freed when the last process releases it."""
         descriptor = create_memory_file()
         os.truncate(descriptor, _TABLE.stop)

@@ -17,7 +17,7 @@ class InmemBackend:
         self.epoch = 0
         self._bytes = 0
 
-    def seeker(self) -> Seek:
+    def create_seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
         records = self._records
         keys = records.keys()
@@ -28,13 +28,13 @@ class InmemBackend:
 
         return seek
 
-    def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
+    def scan_keys(self, key: bytes, /) -> Callable[[int], list[bytes]]:
         """Return a function that reads keys in batches from `key` on."""
         keys = self._records.irange(key)
         return lambda count: list(islice(keys, count))
 
-    def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """Scan like `run`, but return (key, record) pairs."""
+    def scan_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
+        """Scan like `scan_keys`, but return (key, record) pairs."""
         records, keys = self._records, self._records.irange(key)
         return lambda count: [(key, records[key]) for key in islice(keys, count)]
 
@@ -52,7 +52,7 @@ class InmemBackend:
                 del records[key]
         self.epoch += 1
 
-    def moment(self) -> "InmemReadView":
+    def open_read_view(self) -> "InmemReadView":
         """Return a point-in-time copy of all keys and records."""
         return InmemReadView(list(self._records.items()))
 

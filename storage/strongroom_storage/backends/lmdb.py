@@ -69,7 +69,7 @@ class LMDBBackend:
                 raise StoreFull(f"no space left for {self.file}")
         self._env = _open_environment(folder, read_only, map_bytes_min, is_durable=is_durable)
         if not read_only:
-            self.forget_dead_readers()
+            self.clear_stale_readers()
             for retired in folder.glob(_RETIRED + "*"):
                 retired.unlink()
         self._snapshot: LMDBSnapshot | None = None
@@ -98,7 +98,7 @@ class LMDBBackend:
     def _build_damage_error(self, error: lmdb.Error) -> StoreCorrupt:
         return StoreCorrupt(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
 
-    def seeker(self) -> Seek:
+    def create_seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
         cursor = self._reader.cursor()
         set_range, current = cursor.set_range, cursor.key
@@ -111,12 +111,12 @@ class LMDBBackend:
 
         return seek
 
-    def run(self, key: bytes, /) -> Callable[[int], list[bytes]]:
+    def scan_keys(self, key: bytes, /) -> Callable[[int], list[bytes]]:
         """Return a function that reads keys in batches from `key` on."""
         return self._run(key, values=False)
 
-    def run_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
-        """Scan like `run`, but return (key, record) pairs."""
+    def scan_records(self, key: bytes, /) -> Callable[[int], list[tuple[bytes, bytes]]]:
+        """Scan like `scan_keys`, but return (key, record) pairs."""
         return self._run(key, values=True)
 
     def _run(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
@@ -174,9 +174,9 @@ class LMDBBackend:
 
     def _grow(self) -> None:
         if self._snapshot is not None:
-            self._snapshot.lose()  # LMDB invalidates all read transactions when it remaps
+            self._snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
         self._end_moments()
-        self._resident.forget()
+        self._resident.invalidate_mapping()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
 
     def refresh(self) -> None:
@@ -185,18 +185,18 @@ class LMDBBackend:
         try:
             self._renew_reader()
         except lmdb.MapResizedError:
-            self._resident.forget()
+            self._resident.invalidate_mapping()
             self._env.set_mapsize(0)  # use the size that the writer has set
             self._renew_reader()
 
     def reopen(self) -> None:
-        """Map the new file after another process has replaced the store with `adopt`."""
+        """Map the new file after another process has replaced the store with `replace_with`."""
         self._epochs_before = self.epoch + 1
         self.close()
         self._env = _open_environment(self.file.parent, True, self._map_bytes_min)
         self._renew_reader()
 
-    def forget_dead_readers(self) -> None:
+    def clear_stale_readers(self) -> None:
         """Clear the reader slots of crashed processes, so that their pages can be reused."""
         self._env.reader_check()
 
@@ -217,7 +217,7 @@ class LMDBBackend:
         """Release some mapped pages if too many are resident, and return the seconds until the next call."""
         return self._resident.enforce()
 
-    def moment(self) -> "LMDBReadView":
+    def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
         moment = LMDBReadView(self._env.begin(), self._moments.discard)
         self._moments.add(moment)
@@ -227,7 +227,7 @@ class LMDBBackend:
         for moment in list(self._moments):
             moment.close()
 
-    def adopt(self, file: Path) -> Path:
+    def replace_with(self, file: Path) -> Path:
         """Durably replace this store's file with the synced file of another store on the same file system.
 
         If the file system supports hard links, the old file is kept at the returned path. Freeing it is slow, so the
@@ -238,7 +238,7 @@ class LMDBBackend:
             os.link(self.file, retired)
         self._end_moments()
         if self._snapshot is not None:
-            self._snapshot.lose()
+            self._snapshot.invalidate()
         self._epochs_before = self.epoch + 1
         self.close()
         # Readers of the old file keep the old lock file. The new store must not start from the old one's last
@@ -258,7 +258,7 @@ class LMDBBackend:
         """Release the store, without syncing."""
         self._end_moments()
         self._reader.abort()
-        self._resident.forget()
+        self._resident.invalidate_mapping()
         self._env.close()
 
 

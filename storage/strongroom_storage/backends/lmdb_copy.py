@@ -50,7 +50,7 @@ class LMDBSnapshot:
             os.close(file)
         return not self._is_lost
 
-    def lose(self) -> None:
+    def invalidate(self) -> None:
         """Invalidate the snapshot and any copy in progress. Call this before its pages are reused."""
         self._is_lost = True
 

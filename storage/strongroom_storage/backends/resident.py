@@ -37,7 +37,7 @@ class ResidentLimit:
         self._madvise = ctypes.CDLL(None, use_errno=True).madvise
         self._madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
 
-    def forget(self) -> None:
+    def invalidate_mapping(self) -> None:
         """Drop the cached address. Call this before remapping or unmapping, because the range may be reused."""
         self._mapping = None
 

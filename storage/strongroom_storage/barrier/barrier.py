@@ -79,7 +79,7 @@ class Barrier:
         self.in_flight.clear()
         self._is_blind = self._unsettled > 0
 
-    def replaced(self) -> None:
+    def on_store_replaced(self) -> None:
         """Clear all caches and load the new keyring after the entire store was replaced.
 
         New records may reuse the indexes of old ones, so no decoded object may remain. Raises RootKeyInvalid if this
@@ -88,7 +88,7 @@ class Barrier:
         self.checked.clear()
         self.in_flight.clear()
         self._generations.clear()
-        self.keys.replaced()
+        self.keys.on_store_replaced()
 
     # Records that are readable while sealed
 
@@ -156,7 +156,7 @@ class Barrier:
         self.require_unsealed()
         if self._is_blind:
             raise LogBusy("writes from before the barrier was sealed are still in flight")
-        self.keys.require_present()
+        self.keys.require_current()
         self._log.admit()
 
     def submit(self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = ()) -> WriteFuture:
@@ -176,7 +176,7 @@ class Barrier:
         writer = self._transactions
         for key, value in writes.items():
             self.in_flight.set(key, value, writer)
-        committed.on_settled(partial(self._complete_write, committed, list(writes), writer, decoded))
+        committed.add_done_callback(partial(self._complete_write, committed, list(writes), writer, decoded))
         return committed
 
     def _complete_write(
@@ -185,7 +185,7 @@ class Barrier:
         for path, value, decode, found in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if committed.error is None and self.in_flight.values.get(path.encode()) is value:
-                self.checked.renew(path, committed.result(), decode, found)
-        self.in_flight.settle(keys, writer)
+                self.checked.update_if_cached(path, committed.result(), decode, found)
+        self.in_flight.remove_writer(keys, writer)
         self._unsettled -= 1
         self._is_blind = self._is_blind and self._unsettled > 0

@@ -24,7 +24,7 @@ class RotationConfig:
     interval_seconds: int = 0
     is_enabled: bool = True
 
-    def checked(self) -> Self:
+    def validate(self) -> Self:
         """Validate the configuration and return it. Raises ValueError with a message for the operator."""
         if self.operations_max < OPERATIONS_MAX_MIN or self.operations_max > OPERATIONS_MAX_DEFAULT:
             raise ValueError(f"max_operations must be between {OPERATIONS_MAX_MIN} and {OPERATIONS_MAX_DEFAULT}")
@@ -51,7 +51,7 @@ class Keyring:
     rotation: RotationConfig = RotationConfig()
 
     @classmethod
-    def first(cls, key: bytes, now: float) -> Self:
+    def create(cls, key: bytes, now: float) -> Self:
         """Create a keyring with a single term."""
         return cls((KeyTerm(1, SecretBytes(key), now),))
 
@@ -60,11 +60,11 @@ class Keyring:
         """Return the term that is used for encryption."""
         return self.terms[-1]
 
-    def rotated(self, key: bytes, now: float) -> Self:
+    def with_new_term(self, key: bytes, now: float) -> Self:
         """Return a copy with a new active term."""
         return replace(self, terms=(*self.terms, KeyTerm(self.active.term + 1, SecretBytes(key), now)))
 
-    def counted(self, encryptions: dict[int, int]) -> Self:
+    def with_counts(self, encryptions: dict[int, int]) -> Self:
         """Return a copy with updated encryption counts per term. Counts never decrease."""
         terms = (replace(t, encryptions=max(t.encryptions, encryptions.get(t.term, 0))) for t in self.terms)
         return replace(self, terms=tuple(terms))
@@ -78,15 +78,15 @@ class Keyring:
             return True
         return bool(rotation.interval_seconds) and now >= self.active.installed + rotation.interval_seconds
 
-    def sealed(self, root_key: bytes, path: bytes) -> bytes:
+    def encrypt(self, root_key: bytes, path: bytes) -> bytes:
         """Encrypt the keyring with the root key. The layout is: format version (1) | nonce | ciphertext | tag."""
         terms = [[t.term, t.key.reveal(), t.installed, t.encryptions] for t in self.terms]
         rotation = [self.rotation.operations_max, self.rotation.interval_seconds, self.rotation.is_enabled]
         return bytes([VERSION]) + AEAD(root_key).seal(codec.pack({"terms": terms, "rotation": rotation}), path)
 
     @classmethod
-    def opened(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
-        """Decrypt the output of `sealed`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
+    def decrypt(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
+        """Decrypt the output of `encrypt`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
             raise StoreCorrupt(f"the keyring has a format this program does not know; it knows {VERSION}")
         plain = AEAD(root_key).open(sealed, path, 1)

@@ -78,7 +78,7 @@ class BarrierKeys:
 
     def reload(self) -> None:
         """Reload the stored keyring. Raises RootKeyInvalid if neither the root key nor a successor decrypts it."""
-        self.required()
+        self.require_keyring()
         try:
             keyring = self._decrypt_keyring(self._root_key.reveal())
         except RootKeyInvalid:
@@ -89,7 +89,7 @@ class BarrierKeys:
             self._heirs.adopt(root_key)
         self._install_keyring(keyring)
 
-    def replaced(self) -> None:
+    def on_store_replaced(self) -> None:
         """Reload the keyring after the entire store was replaced. Raises RootKeyInvalid as `reload` does."""
         self.replacements += 1
         if self.keyring is None:
@@ -100,7 +100,7 @@ class BarrierKeys:
             self.by_start = {}  # the new store may use other keys for the same terms
             raise
 
-    def expect(self, root_key: bytes) -> None:
+    def expect_root_key(self, root_key: bytes) -> None:
         """Remember a root key that the stored keyring is about to be encrypted with."""
         self._heirs.add(root_key)
 
@@ -108,28 +108,28 @@ class BarrierKeys:
 
     def root_key(self) -> bytes:
         """Return the root key, for a seal to rewrap. Raises BarrierSealed, or NotActive if the key is stale."""
-        self.required()
-        self.require_present()
+        self.require_keyring()
+        self.require_current()
         return self._root_key.reveal()
 
     def is_root_key(self, root_key: bytes) -> bool:
         """Compare a key with the root key. Raises BarrierSealed."""
-        self.required()
+        self.require_keyring()
         return hmac.compare_digest(self._root_key.reveal(), root_key)
 
-    def successor(self, root_key: bytes | None = None) -> bytes:
+    def export_root_key(self, root_key: bytes | None = None) -> bytes:
         """Encrypt the current or next root key for other unsealed members. Send the result, but never store it.
 
         Raises BarrierSealed, or NotActive if this node is itself waiting for the root key.
         """
         return seal_successor(self.by_term, self.root_key() if root_key is None else root_key)
 
-    def inherit(self, successor: bytes) -> None:
-        """Accept the output of another member's `successor`, for use now or when its keyring is replicated.
+    def import_root_key(self, successor: bytes) -> None:
+        """Accept the output of another member's `export_root_key`, for use now or when its keyring is replicated.
 
         Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
-        self.required()
+        self.require_keyring()
         self._heirs.add(open_successor(self.by_term, successor))
         if self.is_behind:
             with suppress(RootKeyInvalid):
@@ -137,18 +137,18 @@ class BarrierKeys:
 
     # The keyring
 
-    def required(self) -> Keyring:
+    def require_keyring(self) -> Keyring:
         """Return the keyring. Raises BarrierSealed."""
         if self.keyring is None:
             raise BarrierSealed("the barrier is sealed")
         return self.keyring
 
-    def require_present(self) -> None:
+    def require_current(self) -> None:
         """Raise NotActive if the keys are stale, because the next keyring might not decrypt what they encrypt."""
         if self.is_behind:
             raise NotActive(STALE_ROOT_KEY_MESSAGE)
 
-    def counts(self) -> dict[int, int]:
+    def get_encryption_counts(self) -> dict[int, int]:
         """Return the number of records that each term has encrypted."""
         return {term: aead.sealed for term, aead in self.by_term.items()}
 
@@ -162,7 +162,7 @@ class BarrierKeys:
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has a wrong length")
         try:
-            return Keyring.opened(root_key, KEYRING_KEY, record[BODY_OFFSET:])
+            return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])
         except FrameInvalid as error:
             raise RootKeyInvalid("the root key does not open the keyring") from error
 

@@ -61,29 +61,29 @@ class StoredKeyring:
         async with self._lock:
             if self.is_initialized:
                 raise BarrierInitialized("the barrier is initialized already")
-            keyring = Keyring.first(random_bytes(KEY_BYTES), self._clock())
+            keyring = Keyring.create(random_bytes(KEY_BYTES), self._clock())
             await self._store_keyring(keyring, root_key, build_plain_operations(plain or {}))
             keyring.wipe()
 
     def status(self) -> KeyStatus:
         """Return the status of the active key term. Raises BarrierSealed."""
-        active = self._keys.required().active
+        active = self._keys.require_keyring().active
         return KeyStatus(active.term, active.installed, self._keys.by_term[active.term].sealed)
 
     @property
     def rotation(self) -> RotationConfig:
         """Return the automatic rotation settings. Raises BarrierSealed."""
-        return self._keys.required().rotation
+        return self._keys.require_keyring().rotation
 
     async def set_rotation(self, rotation: RotationConfig) -> None:
         """Store a new rotation configuration. Raises ValueError if it is invalid."""
         async with self._lock:
-            await self._replace(replace(self._keys.required(), rotation=rotation.checked()))
+            await self._replace(replace(self._keys.require_keyring(), rotation=rotation.validate()))
 
     async def rotate(self) -> int:
         """Add a new active key term and return its number. Older terms still decrypt."""
         async with self._lock:
-            keyring = self._keys.required().rotated(random_bytes(KEY_BYTES), self._clock())
+            keyring = self._keys.require_keyring().with_new_term(random_bytes(KEY_BYTES), self._clock())
             await self._replace(keyring)
             return keyring.active.term
 
@@ -101,9 +101,13 @@ class StoredKeyring:
         """
         keys = self._keys
         async with self._lock:
-            keyring = keys.required().counted(keys.counts()).rotated(random_bytes(KEY_BYTES), self._clock())
+            keyring = (
+                keys.require_keyring()
+                .with_counts(keys.get_encryption_counts())
+                .with_new_term(random_bytes(KEY_BYTES), self._clock())
+            )
             record = None if self._all_read(HANDED_OVER) else build_successor_record(keys.by_term, root_key)
-            keys.expect(root_key)
+            keys.expect_root_key(root_key)
             await self._store_keyring(
                 keyring,
                 root_key,
@@ -135,12 +139,12 @@ class StoredKeyring:
         """Store the encryption count of each term. Call this before a clean shutdown."""
         async with self._lock:
             keyring = self._keys.keyring
-            if keyring is not None and keyring.counted(self._keys.counts()) != keyring:
+            if keyring is not None and keyring.with_counts(self._keys.get_encryption_counts()) != keyring:
                 await self._replace(keyring)
 
     async def _replace(self, keyring: Keyring) -> None:
         """Store a keyring under the current root key. Call with the lock held."""
-        await self._store_keyring(keyring.counted(self._keys.counts()), self._keys.root_key())
+        await self._store_keyring(keyring.with_counts(self._keys.get_encryption_counts()), self._keys.root_key())
 
     async def _store_keyring(self, keyring: Keyring, root_key: bytes, more: Sequence[Operation] = ()) -> None:
         """Store a keyring and other records, then load the stored keyring. Call with the lock held.
@@ -150,10 +154,10 @@ class StoredKeyring:
         """
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has a wrong length")
-        self._keys.require_present()
+        self._keys.require_current()
         self._log.admit()
         replacements = self._keys.replacements
-        body = bytes([FLAGS_ROOT]) + keyring.sealed(root_key, KEYRING_KEY)
+        body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
         stored = self._log.submit([(KEYRING_KEY, body), *more])
         cancelled: asyncio.CancelledError | None = None
         while not stored.is_settled:

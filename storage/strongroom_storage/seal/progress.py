@@ -55,11 +55,11 @@ class ShareCollector:
         is_enough = len(self._vouched) >= threshold
         shares = [share.reveal() for share in (*(() if is_enough else self._shares), *self._vouched)]
         vouched = [] if is_enough else [SecretBytes(share.reveal()) for share in self._vouched]
-        self.forget()
+        self.wipe()
         self._vouched = vouched
         return shares
 
-    def forget(self) -> None:
+    def wipe(self) -> None:
         """Wipe every share."""
         for share in (*self._shares, *self._vouched):
             share.wipe()
@@ -96,7 +96,7 @@ class UnsealProgress:
 
     def reset(self) -> None:
         """Discard the shares and the nonce."""
-        self.given.forget()
+        self.given.wipe()
         self.nonce = NO_NONCE
 
 
@@ -147,7 +147,7 @@ class RekeyProgress:
 
     def await_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
-        self.given.forget()
+        self.given.wipe()
         self._new_key = SecretBytes(new_key)
         self.verification_nonce = fresh_nonce
 
@@ -169,14 +169,14 @@ class RekeyProgress:
 
     def restart_verification(self, fresh_nonce: str) -> None:
         """Discard the new shares submitted so far, and use a new nonce for the next attempt."""
-        self.verified.forget()
+        self.verified.wipe()
         if self.is_verifying:
             self.verification_nonce = fresh_nonce
 
-    def forget(self) -> None:
+    def wipe(self) -> None:
         """Wipe all shares and the new key."""
-        self.given.forget()
-        self.verified.forget()
+        self.given.wipe()
+        self.verified.wipe()
         if self._new_key is not None:
             self._new_key.wipe()
             self._new_key = None
@@ -201,9 +201,9 @@ class RootGeneration:
             )
         return _collect_share(self.given, share, threshold, "generation operation", is_vouched=is_vouched)
 
-    def forget(self) -> None:
+    def wipe(self) -> None:
         """Wipe the shares and drop the one-time password."""
-        self.given.forget()
+        self.given.wipe()
         self.otp = ""
 
 

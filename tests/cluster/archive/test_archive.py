@@ -36,8 +36,8 @@ def backend(records=RECORDS):
 
 
 def write(records=RECORDS, root_key=ROOT_KEY):
-    archive = ArchiveWriter(backend(records).moment(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(root_key))
-    return b"".join(archive.pieces())
+    archive = ArchiveWriter(backend(records).open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(root_key))
+    return b"".join(archive.iter_chunks())
 
 
 WHOLE = write()
@@ -47,7 +47,7 @@ def read(data, step=1000, limit=BIG):
     state = bytearray()
     taking = ArchiveReader(state.extend, limit)
     for at in range(0, len(data), step):
-        taking.take(data[at : at + step])
+        taking.feed(data[at : at + step])
     return taking.finish(), bytes(state)
 
 
@@ -72,8 +72,8 @@ def packed(*members, compress=gzip.compress, end=True):
 def test_what_was_written_is_read(step):
     contents, state = read(WHOLE, step)
     parser = SnapshotParser()
-    found = dict(parser.take(state))
-    assert parser.is_whole
+    found = dict(parser.feed(state))
+    assert parser.is_complete
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
     assert found == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
     assert layout.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
@@ -112,9 +112,9 @@ def test_a_long_measure_gives_signs_of_life(monkeypatch):
 
     monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
-    pieces = list(ArchiveWriter(backend().moment(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).pieces())
+    pieces = list(ArchiveWriter(backend().open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).iter_chunks())
     assert sum(piece == writer._NOTHING for piece in pieces) > 50
-    assert sorted(SnapshotParser().take(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
+    assert sorted(SnapshotParser().feed(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
     assert read(b"".join(pieces))[0].index == 77
 
 
@@ -279,7 +279,7 @@ def test_sizes_are_bounded_before_anything_is_taken():
     taken = bytearray()
     reading = ArchiveReader(taken.extend, 1000)
     with pytest.raises(ArchiveInvalid, match=r"state\.bin is larger than the 1000 bytes"):
-        reading.take(WHOLE)
+        reading.feed(WHOLE)
     assert not taken
     for name, limit in (
         (layout.META_FILE, layout.META_BYTES_MAX),
@@ -302,16 +302,16 @@ def test_a_size_of_any_form_is_read_or_refused():
         taken = TarReader({"state.bin": BIG})
         if wanted is None:
             with pytest.raises(ArchiveInvalid):
-                list(taken.take(bytes(block)))
+                list(taken.feed(bytes(block)))
         else:
-            assert list(taken.take(bytes(block) + b"x" * wanted + bytes(512 - wanted))) == [
+            assert list(taken.feed(bytes(block) + b"x" * wanted + bytes(512 - wanted))) == [
                 ("state.bin", b"x" * wanted)
             ]
 
 
 def test_a_state_beyond_eight_gigabytes_has_a_header():
     taken = TarReader({"state.bin": 1 << 50})
-    assert list(taken.take(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
+    assert list(taken.feed(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
 
 
 def test_a_gzip_bomb_is_bounded():
@@ -324,10 +324,10 @@ def test_a_gzip_bomb_is_bounded():
     largest = 0
 
     class Watching(TarReader):
-        def take(self, data):
+        def feed(self, data):
             nonlocal largest
             largest = max(largest, len(data))
-            return super().take(data)
+            return super().feed(data)
 
     found = files()
     flat = {**found, "state.bin": bytes(50 << 20)}

@@ -50,7 +50,9 @@ async def put(store, path, value):
 def archive(store, root=ROOT, position=None, version=OLDEST_FORMAT):
     position = position or (store.applied_index, 1)
     members = Members({"n": "a:1"}, format=version)
-    return b"".join(ArchiveWriter(store.backend.moment(), position, members, FACTS, layout.SumsSealer(root)).pieces())
+    return b"".join(
+        ArchiveWriter(store.backend.open_read_view(), position, members, FACTS, layout.SumsSealer(root)).iter_chunks()
+    )
 
 
 class Staging:
@@ -140,7 +142,7 @@ def resummed(files):
 async def test_an_edited_archive_is_refused_without_force(place):
     store = await made()
     files = unpacked_files(archive(store))
-    records = [(key, record) for key, record in store.backend.moment().items() if layout.is_archived(key)]
+    records = [(key, record) for key, record in store.backend.open_read_view().items() if layout.is_archived(key)]
     less = [(key, record) for key, record in records if key != b"logical/3"]
     state = b"".join(stream_snapshot(iter(less), store.applied_index, 1))
     meta = files[layout.META_FILE].replace(b'"size": %d' % len(files[layout.STATE_FILE]), b'"size": %d' % len(state))
@@ -197,14 +199,14 @@ STAMP = (1).to_bytes(8, "big")
 @pytest.mark.parametrize("forced", [False, True])
 async def test_records_that_no_store_holds_are_refused(place, key, record, forced):
     store = await made()
-    records = {found: kept for found, kept in store.backend.moment().items() if layout.is_archived(found)}
+    records = {found: kept for found, kept in store.backend.open_read_view().items() if layout.is_archived(found)}
     with pytest.raises(ArchiveInvalid):
         place.unpack(forged(store, {**records, key: record}.items()), forced=forced)
 
 
 async def test_without_a_keyring_or_of_another_moment_it_is_refused(place):
     store = await made()
-    records = [(key, kept) for key, kept in store.backend.moment().items() if layout.is_archived(key)]
+    records = [(key, kept) for key, kept in store.backend.open_read_view().items() if layout.is_archived(key)]
     with pytest.raises(ArchiveInvalid, match="no keyring"):
         place.unpack(forged(store, [pair for pair in records if pair[0] != b"core/keyring"]), forced=True)
     with pytest.raises(ArchiveInvalid, match="another moment"):

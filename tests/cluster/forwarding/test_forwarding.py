@@ -42,7 +42,7 @@ class Active:
         self.listener = ClusterListener(
             HOST,
             0,
-            dict.fromkeys(PROTOCOLS, self.receiver.make_link),
+            dict.fromkeys(PROTOCOLS, self.receiver.create_link),
             issue_node_certificate(AUTHORITY, name, time.time()),
             self.receiver.refusals,
             handshake_seconds_max=0.5,
@@ -129,7 +129,7 @@ async def test_requests_share_a_connection_and_do_not_wait_for_each_other(
     assert len(active.seen) == 301  # each once
     active.gate.set()
     assert (await slow).payload == b"cba"
-    assert standby.flight == active.receiver.running == active.receiver.running_bytes == 0
+    assert standby.in_flight_count == active.receiver.running == active.receiver.running_bytes == 0
 
 
 async def test_a_large_payload_passes(active: Active, standby: ForwardSender) -> None:
@@ -179,7 +179,7 @@ async def test_a_silent_server_is_refused_in_time() -> None:
 
 async def test_a_lost_connection_is_unknown(active: Active, standby: ForwardSender) -> None:
     task = await start(active, standby, do="wait")
-    next(iter(active.receiver._links)).end()
+    next(iter(active.receiver._links)).abort()
     with pytest.raises(ForwardOutcomeUnknown, match="lost"):
         await task
     await active.until(lambda: active.cancelled == 1)
@@ -201,7 +201,7 @@ async def test_a_caller_that_goes_cancels_the_request(active: Active, standby: F
         await task
     await active.until(lambda: active.cancelled == 1)
     await settle(lambda: active.receiver.running == 0)
-    assert standby.flight == 0
+    assert standby.in_flight_count == 0
     assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
 
 
@@ -257,7 +257,7 @@ async def test_a_closing_sender_waits_for_answers_for_a_while(active: Active, st
 async def test_another_active_node_gets_another_connection(active: Active, standby: ForwardSender) -> None:
     other = Active("n3")
     begun = await start(active, standby, do="wait")
-    standby.prepare("n3", other.address)
+    standby.preconnect("n3", other.address)
     assert (await standby.forward("n3", other.address, {}, b"ab", 5)).payload == b"ba"
     active.gate.set()
     assert (await begun).payload == b"cba"  # the old connection lived as long as it was needed
@@ -299,7 +299,7 @@ async def test_flight_is_bounded_and_in_order(active: Active, standby: ForwardSe
     active.gate.set()
     assert (await waiting[1]).payload == b"1"
     await asyncio.gather(*held)
-    assert standby.flight == 0
+    assert standby.in_flight_count == 0
     assert standby._flight._bytes == 0
 
 
@@ -329,7 +329,7 @@ async def test_a_removed_member_is_refused_at_once(active: Active, standby: Forw
     active.members.remove("n2")
     with pytest.raises(ForwardRejected, match="no member"):
         await standby.forward("n1", active.address, {}, b"", 5)
-    active.receiver.keep_members()
+    active.receiver.disconnect_non_members()
     await settle(lambda: not standby._open)
     with pytest.raises(ForwardRejected):
         await standby.forward("n1", active.address, {}, b"", 5)

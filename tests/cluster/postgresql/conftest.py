@@ -46,7 +46,7 @@ class DatabaseHarness:
             await self.stop(name)
             raise
         if enters:
-            store.log.enter()
+            store.log.start_campaigning()
         return store
 
     async def stop(self, name: str) -> None:

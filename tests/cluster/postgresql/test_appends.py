@@ -49,19 +49,19 @@ async def test_a_node_without_space_lets_others_lead_and_goes_on_when_there_is_s
     monkeypatch.setattr(full.backend, "apply", refuse)
     with pytest.raises(ProposalTimedOut):
         await full.log.propose(write("k", b"v"))
-    await until(lambda: other.log.is_active and full.log.is_stuck)
+    await until(lambda: other.log.is_active and full.log.is_blocked_by_full_disk)
     index = await other.log.propose(write("l", b"w"))
     with pytest.raises(ProposalRejected):
         await full.log.read_index()
     monkeypatch.setattr(full.backend, "apply", apply)
-    await until(lambda: full.applied_index >= index and not full.log.is_stuck)
+    await until(lambda: full.applied_index >= index and not full.log.is_blocked_by_full_disk)
     assert full.backend.get(b"k")[9:] == b"v"
     assert not harness.failures
 
 
 async def test_a_lead_that_is_given_up_before_its_first_step_ends():
     appends = AppendQueue(SimpleNamespace(term=1), None, None, None, None)
-    appends.begin()
+    appends.clear_stop()
     appends.stop()
     async with asyncio.timeout(60):
         await appends.run()

@@ -78,8 +78,8 @@ async def test_a_password_may_contain_an_at_sign(postgres):
     name = await create_database(postgres, f"CREATE ROLE {role} LOGIN SUPERUSER PASSWORD 'a@b'")
     address = parse_connection_url(f"postgres://{role}:a@b@{postgres.address}/{name}")
     session = await connect(address, address.servers[0], "test")
-    assert (await session.ask("SELECT current_user::text"))[0][0] == role
-    session.end()
+    assert (await session.query("SELECT current_user::text"))[0][0] == role
+    session.terminate()
     await asyncio.sleep(0)  # let the transport close
 
 
@@ -125,7 +125,7 @@ async def test_the_proof_needs_its_privilege_only_while_there_are_synchronous_st
         ask(server, "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (standby, b)'", "SELECT pg_reload_conf()")
         log = harness.stores["a"].log
         async with asyncio.timeout(20):
-            while await log.confirm(log.lead) is not None:
+            while await log.confirm_leadership(log.active_term) is not None:
                 await asyncio.sleep(0.01)
         assert any("permission denied for function pg_logical_emit_message" in each["event"] for each in logs)
         grants = GRANTS.read_text().replace("strongroom", harness.table).replace("'vault'", "'keeper'")
@@ -147,7 +147,7 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
     async def log_in(query: str, host: str = "localhost") -> str | None:
         address = parse_connection_url(f"postgres://{ADMIN}:{ADMIN_PASSWORD}@{host}:{server.port}/app?{query}")
         session = await connect(address, address.servers[0], "test")
-        ((subject,),) = await session.ask("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl")
+        ((subject,),) = await session.query("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl")
         await session._connection.close()
         return subject
 

@@ -23,7 +23,7 @@ async def test_a_restored_state_takes_the_place_of_everything_on_every_node(harn
     leader = await harness.leader()
     other = next(store for store in harness.stores.values() if store is not leader)
     index = await leader.log.propose(write("before", b"v"))
-    assert await other.log.until_applied(index, 10)
+    assert await other.log.wait_until_applied(index, 10)
     draft = drafted(leader, [(b"restored", bytes(8) + b"\x01w")])
     assert await leader.restoration.restore(draft) == index + 1
     following = await leader.log.propose(write("after", b"x"))
@@ -81,9 +81,9 @@ async def test_who_loads_a_restored_state_renews_its_lead_meanwhile(harness: Dat
         return await load(*arguments, **more)
 
     monkeypatch.setattr(DatabaseSnapshots, "load", slowly)
-    term = leader.log.lead
+    term = leader.log.active_term
     await leader.restoration.restore(drafted(leader, [(b"restored", bytes(8) + b"\x01w")]))
-    assert leader.log.lead == term
+    assert leader.log.active_term == term
 
 
 async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(harness: DatabaseHarness, monkeypatch):

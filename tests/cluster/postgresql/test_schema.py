@@ -22,4 +22,4 @@ async def test_tables_are_made_once_by_nodes_that_start_together(harness):
     harness.table = "o'dd \"name\\ {x}"
     await asyncio.gather(*(harness.start(name) for name in "abc"))
     leader = await harness.leader()
-    assert leader.log.lead > 0
+    assert leader.log.active_term > 0

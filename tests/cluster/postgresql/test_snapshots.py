@@ -41,7 +41,7 @@ async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: Database
         index = await leader.log.propose(write("more", b"x" * (1 << 18)))
     new = await harness.start("b", enters=False)
     assert new.applied_index >= index
-    own = {key: record for key, record in leader.backend.run_records(b"")(99) if not key.startswith(RESERVED)}
+    own = {key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED)}
     assert own
     assert {key: new.backend.get(key) for key in own} == own
     # One that was away for long has a copy that the log does not continue.
@@ -65,14 +65,14 @@ async def test_a_copy_whose_last_entry_nobody_knows_is_replaced(harness: Databas
     await harness.stop("b")
     # As after a failover that lost this entry, when the log was cut since: it goes on just behind the copy.
     await leader.log.propose(write("k", b"kept"))
-    moment, at, term = leader.moment()
+    moment, at, term = leader.open_read_view()
     session = await leader._database.open()
     try:
-        state = await leader._states.put(session, moment.items(), at, term)
-        await leader._states.keep(session, state)
+        state = await leader._states.upload(session, moment.items(), at, term)
+        await leader._states.commit(session, state)
     finally:
         moment.close()
-        session.end()
+        session.terminate()
     await harness.sql(f"DELETE FROM {{log}} WHERE index <= {index}")
     other = await harness.start("b", enters=False)
     assert other.log.era == 1
@@ -105,7 +105,7 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")
     leader = await harness.leader()
-    put, broken_off = DatabaseSnapshots.put, []
+    put, broken_off = DatabaseSnapshots.upload, []
 
     async def replaced(states, session, records, at, term):
         if not broken_off:
@@ -113,7 +113,7 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
             leader.backend._end_moments()  # as another state does that takes the store's place
         return await put(states, session, records, at, term)
 
-    monkeypatch.setattr(DatabaseSnapshots, "put", replaced)
+    monkeypatch.setattr(DatabaseSnapshots, "upload", replaced)
     async with asyncio.timeout(60):
         while not await harness.sql("SELECT FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))

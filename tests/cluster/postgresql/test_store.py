@@ -59,13 +59,13 @@ async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: 
 async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: DatabaseHarness):
     old = await harness.start("a")
     await harness.leader()
-    since = old.log.lead
+    since = old.log.active_term
     new = await harness.start("b")
     # Another node takes over as it would after three silent seconds. The old one may renew its lease first.
     async with asyncio.timeout(20):
         while not new.log.is_active:
             await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
-    confirmed = old.log.confirm(since)
+    confirmed = old.log.confirm_leadership(since)
     with pytest.raises(ProposalRejected):
         await old.log.propose(write("late", b"v"))
     assert await confirmed is None
@@ -76,7 +76,7 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
 async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(harness: DatabaseHarness, monkeypatch):
     node = await harness.start("a")
     await harness.leader()
-    since, ask = node.log.lead, DatabaseSession.ask
+    since, ask = node.log.active_term, DatabaseSession.query
     has_asked, is_over = asyncio.Event(), asyncio.Event()
 
     async def late(session, query, *arguments, **options):
@@ -85,10 +85,10 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
             await is_over.wait()
         return await ask(session, query, *arguments, **options)
 
-    monkeypatch.setattr(DatabaseSession, "ask", late)
-    first = node.log.confirm(since)
+    monkeypatch.setattr(DatabaseSession, "query", late)
+    first = node.log.confirm_leadership(since)
     await has_asked.wait()
-    second = node.log.confirm(since)
+    second = node.log.confirm_leadership(since)
     await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0")
     with pytest.raises(ProposalRejected):
         await node.log.propose(write("k", b"v"))
@@ -99,7 +99,7 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
 async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness: DatabaseHarness, monkeypatch):
     leader = await harness.start("a")
     await harness.leader()
-    ask = DatabaseSession.ask
+    ask = DatabaseSession.query
 
     async def cut(session, query, *arguments, **options):
         rows = await ask(session, query, *arguments, **options)
@@ -109,11 +109,11 @@ async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness:
             await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
             await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
             await harness.sql("DELETE FROM {log}")
-            session.end()
+            session.terminate()
             raise DatabaseUnreachable("the connection was cut")
         return rows
 
-    monkeypatch.setattr(DatabaseSession, "ask", cut)
+    monkeypatch.setattr(DatabaseSession, "query", cut)
     with pytest.raises(ProposalTimedOut):
         await leader.log.propose(write("k", b"v"))
 
@@ -122,14 +122,14 @@ async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(harness
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b", enters=False)
-    ask = DatabaseSession.ask
+    ask = DatabaseSession.query
 
     async def busy(session, query, *arguments, **options):
         if "LEFT JOIN" in query:  # there is something new whenever the standby looks
             await leader.log.propose(write("k", b"v"))
         return await ask(session, query, *arguments, **options)
 
-    monkeypatch.setattr(DatabaseSession, "ask", busy)
+    monkeypatch.setattr(DatabaseSession, "query", busy)
     before = leader.applied_index
     async with asyncio.timeout(5):
         assert await standby.log.read_index() >= before
@@ -139,7 +139,7 @@ async def test_a_lead_that_is_given_up_is_taken_at_once(harness: DatabaseHarness
     first = await harness.start("a")
     await harness.leader()
     second = await harness.start("b")
-    assert await first.log.hand_over()
+    assert await first.log.transfer_leadership()
     await until(lambda: second.log.is_active)
     assert not first.log.is_active
 
@@ -151,7 +151,7 @@ async def test_a_sealed_node_follows_and_never_leads(harness: DatabaseHarness):
     leader = await harness.start("b")
     await until(lambda: leader.log.is_active)
     index = await leader.log.propose(write("k", b"v"))
-    assert await sealed.log.until_applied(index, 10)
+    assert await sealed.log.wait_until_applied(index, 10)
 
 
 async def test_a_copy_that_is_gone_is_made_again(harness: DatabaseHarness, tmp_path):
@@ -232,7 +232,7 @@ async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
     address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
     session = await connect(address, address.servers[0], "test")
     with pytest.raises(DatabaseUnreachable, match="only here"):
-        await session.ask("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
+        await session.query("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
     await asyncio.sleep(0)  # the connection is let go
 
 

@@ -18,9 +18,9 @@ def settled(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
     """A world, its leader and the others."""
     world = calm(nodes)
     cores = [node.core for node in world.nodes.values()]
-    assert world.run_for(5, lambda: any(core.raft.is_settled for core in cores))
+    assert world.run_for(5, lambda: any(core.raft.is_established_leader for core in cores))
     world.run_for(0.3)
-    leader = next(core for core in cores if core.raft.is_settled)
+    leader = next(core for core in cores if core.raft.is_established_leader)
     structlog.reset_defaults()  # a world says nothing
     return world, leader, [core for core in cores if core is not leader]
 
@@ -83,7 +83,9 @@ async def test_a_node_that_was_removed_while_it_was_down_says_so(cluster, until)
     await leader.log.change_members(lambda members: members.without(name))
     others = dict(cluster.stores)
     await until(lambda: all(name not in store.log.members for store in others.values()))
-    leader.log.core.configuration.release(math.inf)  # as after the seconds for which it would get the entry
+    leader.log.core.configuration.release_removed_peers(
+        math.inf
+    )  # as after the seconds for which it would get the entry
     removed = await cluster.start(name)
     await until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed

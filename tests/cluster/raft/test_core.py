@@ -54,11 +54,11 @@ def test_an_apply_that_raises_stops_the_node() -> None:
     assert isinstance(victim.core.failure, ZeroDivisionError)
     applied = victim.core.raft.applied_index
     victim.core.pump()
-    victim.core.synced()
+    victim.core.on_synced()
     victim.core.receive("n0", messages.TimeoutNow(9))
     assert victim.core.raft.applied_index == applied
     answers: list[int | None] = []
-    victim.core.read(answers.append)
+    victim.core.request_read_index(answers.append)
     assert answers == [None]
 
 
@@ -141,7 +141,7 @@ def test_a_node_that_comes_back_begins_at_nothing() -> None:
     assert first.configuration.progress[away].acked
     first.change_members(first.configuration.members.with_learner(away, "h:1"), lambda _index: None)
     assert first.configuration.progress[away].acked == 0
-    assert first.raft.durable_at(away) == 0
+    assert first.raft.get_match_index(away) == 0
 
 
 def test_a_configuration_is_in_force_after_a_restart() -> None:
@@ -178,13 +178,13 @@ def test_a_transfer_takes_less_than_an_election() -> None:
     world.run_for(0.3)
     target = next(name for name in world.nodes if name != first.name)
     began = world.clock
-    assert first.transfer(target) == target
+    assert first.start_leadership_transfer(target) == target
     with pytest.raises(ProposalRejected):
         first.propose(COMMAND, lambda _index: None)
     assert world.run_for(1, lambda: leader(world) is world.nodes[target].core)
     assert world.clock - began < 0.3
     with pytest.raises(ProposalRejected):
-        first.transfer()
+        first.start_leadership_transfer()
 
 
 def test_nobody_is_unseated_by_a_vote_request() -> None:
@@ -205,7 +205,7 @@ def test_a_proposal_that_is_given_up_ends_the_term() -> None:
     first = elected(world)
     fates: list[int | None] = []
     index = first.propose(COMMAND, fates.append)
-    first.give_up(index)
+    first.abandon_proposal(index)
     assert not first.raft.is_leader
     again = elected(world)
     assert again.raft.applied_index >= index

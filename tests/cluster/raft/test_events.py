@@ -18,13 +18,15 @@ def settled() -> World:
     world = calm()
     structlog.reset_defaults()  # a world says nothing
     with capture_logs():
-        assert world.run_for(5, lambda: any(node.core.raft.is_settled for node in world.nodes.values()))
+        assert world.run_for(5, lambda: any(node.core.raft.is_established_leader for node in world.nodes.values()))
         world.run_for(0.5)
     return world
 
 
 def leader(world: World) -> str:
-    settled = [node.core for node in world.nodes.values() if node.core is not None and node.core.raft.is_settled]
+    settled = [
+        node.core for node in world.nodes.values() if node.core is not None and node.core.raft.is_established_leader
+    ]
     return max(settled, key=lambda core: core.raft.term).name
 
 
@@ -74,7 +76,7 @@ def test_a_handover_is_a_story() -> None:
     first = leader(world)
     second = next(name for name in world.nodes if name != first)
     with capture_logs() as logs:
-        world.nodes[first].core.transfer(second)
+        world.nodes[first].core.start_leadership_transfer(second)
         world.run_for(1)
     told = [event for event in of(logs, first) if event != "vote granted"]  # the other one's may be enough
     assert told == ["hands over", "stepped down", "follows"]
@@ -93,7 +95,7 @@ def test_why_a_leader_stepped_down() -> None:
     with capture_logs() as logs:
         world._cut.clear()
         second = leader(world)
-        world.nodes[second].core.give_up(99)
+        world.nodes[second].core.abandon_proposal(99)
         world.run_for(2)
         world.nodes[leader(world)].core.withdraw()
     reasons = [entry["reason"] for entry in logs if entry["event"] == "stepped down"]

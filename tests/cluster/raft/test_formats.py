@@ -45,17 +45,17 @@ def test_the_leader_raises_the_format_when_the_last_member_is_upgraded() -> None
     others = sorted(name for name in world.nodes if name != leader.name)
     world.run_for(0.3)
     before = leader.journal.last_index
-    leader.connected(others[0], LATEST_FORMAT)
+    leader.on_connected(others[0], LATEST_FORMAT)
     world.run_for(0.3)
     assert leader.configuration.members.format == OLDEST_FORMAT
-    leader.connected(others[0], OLDEST_FORMAT)  # put back
-    leader.connected(others[1], LATEST_FORMAT)
+    leader.on_connected(others[0], OLDEST_FORMAT)  # put back
+    leader.on_connected(others[1], LATEST_FORMAT)
     world.run_for(0.3)
     assert (leader.configuration.members.format, leader.journal.last_index) == (OLDEST_FORMAT, before)
-    leader.connected(others[0], LATEST_FORMAT)
+    leader.on_connected(others[0], LATEST_FORMAT)
     world.run_for(0.3)
     assert {node.core.configuration.members.format for node in world.nodes.values()} == {LATEST_FORMAT}
     assert leader.journal.last_index == before + 1
-    leader.disconnected(others[0])
+    leader.on_disconnected(others[0])
     world.run_for(0.3)
     assert leader.configuration.members.format == LATEST_FORMAT

@@ -47,7 +47,7 @@ async def test_without_space_the_answer_comes_sooner() -> None:
 async def test_a_log_that_fails_answers_all_and_gives_up_none() -> None:
     flight, (refused, waiting), given_up, _ = flight_of(2)
     resolve_proposal(refused, None)
-    flight.lose(ProposalOutcomeUnknown, "the log failed")
+    flight.fail_all(ProposalOutcomeUnknown, "the log failed")
     with pytest.raises(ProposalRejected):
         await refused
     with pytest.raises(ProposalOutcomeUnknown, match="the log failed"):
@@ -59,5 +59,5 @@ async def test_it_is_full_until_the_oldest_are_settled() -> None:
     flight, answers, _, _ = flight_of(IN_FLIGHT_MAX)
     assert flight.is_full
     resolve_proposal(answers[0], 1)
-    flight.forget_settled()
+    flight.drop_resolved()
     assert not flight.is_full

@@ -33,7 +33,7 @@ def parse(data: bytes, step: int) -> tuple[SnapshotParser, list[tuple[bytes, byt
     parser = SnapshotParser()
     records = []
     for at in range(0, len(data), step):
-        records += parser.take(data[at : at + step])
+        records += parser.feed(data[at : at + step])
     return parser, records
 
 
@@ -42,7 +42,7 @@ def test_a_stream_is_read_in_pieces_of_any_size(step: int) -> None:
     records = RECORDS[:40] if step == 1 else RECORDS
     parser, found = parse(b"".join(stream_snapshot(iter(records), 7, 3)), step)
     assert found == records
-    assert (parser.is_whole, parser.index, parser.term) == (True, 7, 3)
+    assert (parser.is_complete, parser.index, parser.term) == (True, 7, 3)
 
 
 @given(st.integers(0, 10_000), st.integers(1, 255))
@@ -53,7 +53,7 @@ def test_a_flipped_bit_is_found(at: int, mask: int) -> None:
         parser, _ = parse(bytes(data), 100)
     except SnapshotInvalid:
         return
-    assert not parser.is_whole or (at % len(data)) in range(12, 28)
+    assert not parser.is_complete or (at % len(data)) in range(12, 28)
 
 
 def test_the_head_is_under_the_hash() -> None:
@@ -71,7 +71,7 @@ def test_other_files_are_refused(data: bytes) -> None:
 
 def test_a_stream_that_is_cut_short_is_not_whole() -> None:
     data = b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3))
-    assert not any(parse(data[:end], 50)[0].is_whole for end in range(0, len(data), 37))
+    assert not any(parse(data[:end], 50)[0].is_complete for end in range(0, len(data), 37))
     with pytest.raises(SnapshotInvalid, match="follows"):
         parse(data + b"x", 1_000_000)
 
@@ -79,7 +79,7 @@ def test_a_stream_that_is_cut_short_is_not_whole() -> None:
 def test_a_reader_can_go_back() -> None:
     backend = InmemBackend()
     backend.apply(RECORDS)
-    reader = SnapshotStreamReader(backend.moment(), 7, 3, 2000)
+    reader = SnapshotStreamReader(backend.open_read_view(), 7, 3, 2000)
     whole = b"".join(stream_snapshot(iter(RECORDS), 7, 3))
     backend.apply([(b"key00000", b"changed")])
     at, is_last = 0, False
@@ -156,7 +156,7 @@ async def install(tmp_path: Path, steps: Steps | None = None, crash_at: int | No
         journal.append(index, 1, b"\x01old")
         machine.advance(index, 1, [(b"old%d" % index, b"x")])
     journal.sync()
-    folder.mark(is_clean=False)
+    folder.write_marker(is_clean=False)
     snapshots = FileSnapshots(folder, backend, machine)
     writer = await receive(source, memory, snapshots, machine)
     assert machine.applied_index == 10
@@ -285,7 +285,7 @@ async def test_a_damaged_snapshot_is_not_installed(tmp_path: Path) -> None:
     memory = InmemBackend()
     source = StateMachine(memory)
     grow(source, 20)
-    data = bytearray(b"".join(stream_snapshot(memory.moment().items(), 20, 2)))
+    data = bytearray(b"".join(stream_snapshot(memory.open_read_view().items(), 20, 2)))
     data[100] ^= 1
     folder = StoreDirectory(tmp_path)
     folder.prepare()

@@ -51,7 +51,7 @@ async def test_a_cluster_counts(cluster, until):
     sent = {peer: traffic.bytes_sent for peer, traffic in stats.traffic.items()}
     assert all(size > 1000 for size in sent.values())
     assert all(traffic.messages_received and not traffic.dropped for traffic in stats.traffic.values())
-    assert await leader.log.hand_over()
+    assert await leader.log.transfer_leadership()
     assert (stats.handover_seconds.count, stats.lead_seconds.count) == (1, 1)
     assert 0 < stats.handover_seconds.total < stats.lead_seconds.total
     await until(lambda: any(store.log.is_active for store in others))

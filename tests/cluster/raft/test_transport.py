@@ -28,7 +28,7 @@ AUTHORITY = generate_ca(time.time())
 
 class Ear:
     leader: str | None = None
-    may_judge = True
+    is_membership_current = True
 
     def __init__(self) -> None:
         self.heard: list[tuple[str, wire.Message]] = []
@@ -40,16 +40,16 @@ class Ear:
         self.heard.append((peer, message))
         self.changed.set()
 
-    def connected(self, peer: str, reads: int) -> None:
+    def on_connected(self, peer: str, reads: int) -> None:
         self.events.append(f"+{peer}")
         self.reads[peer] = reads
         self.changed.set()
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         self.events.append(f"-{peer}")
         self.changed.set()
 
-    def unreached(self, peer: str, address: str, reason: str) -> None:
+    def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         self.events.append(f"{peer} at {address}: {reason}")
         self.changed.set()
 
@@ -63,7 +63,7 @@ class Party(MTLSTransport):
         self.listener = ClusterListener(
             "127.0.0.1",
             0,
-            dict.fromkeys(PROTOCOLS, self.make_link),
+            dict.fromkeys(PROTOCOLS, self.create_link),
             self.credentials,
             self.refusals,
             handshake_seconds_max=0.5,
@@ -181,7 +181,7 @@ async def test_two_nodes_talk_both_ways_and_reconnect() -> None:
     assert ears["n2"].heard == [("n1", wire.Vote(3)), ("n1", big)]
     assert ears["n1"].heard == [("n2", wire.ReadRequest(1, 5))]
     before = len(ears["n1"].events)
-    next(iter(nodes["n2"]._open)).end()
+    next(iter(nodes["n2"]._open)).abort()
     await until(ears["n1"], lambda: ears["n1"].events[before:][-1:] == ["+n2"])
     for node in nodes.values():
         await node.end()
@@ -278,8 +278,8 @@ async def test_a_last_word_is_said_once() -> None:
     link = transport._Link(SimpleNamespace(), is_dialed=False)
     link._transport = connection
     for _ in range(2):
-        link.finish(wire.NotMember())
-    link.end()
+        link.send_and_close(wire.NotMember())
+    link.abort()
     assert done == ["write", "close", "abort"]
 
 
@@ -385,7 +385,7 @@ async def test_who_is_no_member_is_told_before_it_says_anything(server) -> None:
 
 async def test_who_hears_no_leader_cannot_know_who_is_a_member(server) -> None:
     listening, ear = server
-    ear.may_judge = False
+    ear.is_membership_current = False
     stranger = make("n7", n1=f"127.0.0.1:{listening.port}")
     heard = Ear()
     stranger.begin(heard)
@@ -394,15 +394,15 @@ async def test_who_hears_no_leader_cannot_know_who_is_a_member(server) -> None:
     await until(ear, lambda: "-n7" in ear.events)
     ear.leader = "n7"
     await until(ear, lambda: ear.events.count("+n7") == 2)
-    ear.may_judge = True
+    ear.is_membership_current = True
     listening.set_peers({"n2": "127.0.0.1:1"})
-    listening.dismiss_strangers()
+    listening.disconnect_non_members()
     await until(heard, lambda: heard.events.count("+n1") == 2)
     stranger.send("n1", wire.TimeoutNow(4))
     await until(ear, lambda: ear.heard)
     ear.leader = "n2"
     for _ in range(3):  # whoever calls before it has gone is told no more
-        listening.dismiss_strangers()
+        listening.disconnect_non_members()
     await until(heard, lambda: heard.events.count("-n1") == 2)
     assert heard.heard == [("n1", wire.NotMember())]
     await stranger.end()

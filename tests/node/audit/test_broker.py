@@ -26,7 +26,7 @@ class Keeper:
             ticket.fail(RecordLost("told to"))
         else:
             self.entries += entries
-            ticket.settle(0)
+            ticket.resolve(0)
         return ticket
 
     @property

@@ -30,8 +30,8 @@ def made() -> bytes:
     backend = InmemBackend()
     backend.apply([(b"logical/%04d" % number, bytes([number % 256]) * 90) for number in range(400)])
     members = Members({"n1": "a:1", "n0": "b:1"})
-    archive = ArchiveWriter(backend.moment(), (77, 5), members, FACTS, SumsSealer(bytes(32)))
-    return b"".join(archive.pieces())
+    archive = ArchiveWriter(backend.open_read_view(), (77, 5), members, FACTS, SumsSealer(bytes(32)))
+    return b"".join(archive.iter_chunks())
 
 
 WHOLE = made()

@@ -212,12 +212,12 @@ async def operator(tmp_path):
 async def compare(operator, count):
     """Ask everybody the same after each change; how often there was which status."""
     core, store = operator.node.core, operator.node.store
-    worker, standby = [await Onlooker(core, made(store.shared)).start() for made in (Mapped, Copied)]
+    worker, standby = [await Onlooker(core, made(store.shared_backend)).start() for made in (Mapped, Copied)]
     old = {"node": core.traffic, "worker": worker.traffic, "standby": standby.traffic}
     steps, seen = deque(maxlen=9), Counter()
     while seen.total() < count:
         steps.append(await operator.change())
-        newcomer = await Onlooker(core, Mapped(store.shared)).start()
+        newcomer = await Onlooker(core, Mapped(store.shared_backend)).start()
         for token, question in product(operator.tokens, operator.random.sample(QUESTIONS, 5)):
             caller = token, operator.one(ADDRESSES)
             wanted = await answer_of(newcomer.traffic, *question, *caller)

@@ -45,22 +45,22 @@ async def cluster(tmp_path):
 async def test_the_members_follow_also_if_they_could_not_change_the_first_time(cluster) -> None:
     """Its record was written then, by this node or the last active one, so that the address is no news any more."""
     told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
-    await cluster.roster.note("n1", told)
-    await cluster.note("n1", told)
+    await cluster.roster.store_record("n1", told)
+    await cluster.store_node_record("n1", told)
     assert cluster.log.members.learners == {"n1": "127.0.0.1:5"}
 
 
 async def test_nobody_moves_to_where_another_member_is(cluster) -> None:
     """Two machines with one configuration: the others would take one for the other."""
     told = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
-    await cluster.note("n1", told)
+    await cluster.store_node_record("n1", told)
     assert cluster.log.members.addresses == {"n0": "127.0.0.1:1", "n1": "127.0.0.1:3"}
     assert cluster.roster.find("n1").cluster_address == ""
 
 
 async def test_a_member_may_move_to_where_another_one_was(cluster) -> None:
     await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
-    await cluster.note("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
+    await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:6", "n2": "127.0.0.1:6"}
 
 

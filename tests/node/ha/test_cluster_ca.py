@@ -29,14 +29,14 @@ NODE = NodeRecord()
 async def test_the_first_authority_is_made_once(store) -> None:
     clock = [1_700_000_000.0]
     authorities = ClusterCAStore(store.barrier, lambda: clock[0])
-    assert authorities.credentials("n1") is None
+    assert authorities.issue_credentials("n1") is None
     assert authorities.index == 0
     await authorities.maintain([NODE])
     index = authorities.index
     assert index
-    await authorities.maintain([authorities.told(NODE)])
+    await authorities.maintain([authorities.add_trust_report(NODE)])
     assert authorities.index == index
-    made = authorities.credentials("n1")
+    made = authorities.issue_credentials("n1")
     names = x509.load_pem_x509_certificate(made.certificate).extensions.get_extension_for_class(
         x509.SubjectAlternativeName
     )
@@ -48,33 +48,33 @@ async def test_another_one_follows_as_fast_as_the_members_do(store) -> None:
     clock = [1_700_000_000.0]
     authorities = ClusterCAStore(store.barrier, lambda: clock[0])
     await authorities.maintain([NODE])
-    first, before = authorities.credentials("n1"), authorities.told(NODE)
+    first, before = authorities.issue_credentials("n1"), authorities.add_trust_report(NODE)
     clock[0] += ROTATION_INTERVAL_SECONDS
     await authorities.maintain([before, before])
-    during = authorities.credentials("n1")
+    during = authorities.issue_credentials("n1")
     assert during.trusted.count(b"BEGIN CERTIFICATE") == 2
     assert during.trusted.startswith(first.trusted)  # the old one still signs
-    trusting = authorities.told(NODE)
+    trusting = authorities.add_trust_report(NODE)
     clock[0] += 30 * DAY  # one of two members is down: it trusts the old one only
     await authorities.maintain([trusting, before])
-    assert authorities.credentials("n1").trusted.startswith(first.trusted)
+    assert authorities.issue_credentials("n1").trusted.startswith(first.trusted)
     await authorities.maintain([trusting, trusting])
-    after = authorities.credentials("n1")
+    after = authorities.issue_credentials("n1")
     assert not after.trusted.startswith(first.trusted)
     assert first.trusted in after.trusted
-    await authorities.maintain([authorities.told(NODE), trusting])
+    await authorities.maintain([authorities.add_trust_report(NODE), trusting])
     assert len(authorities.all) == 2
-    await authorities.maintain([authorities.told(NODE)] * 2)
-    assert first.trusted not in authorities.credentials("n1").trusted
+    await authorities.maintain([authorities.add_trust_report(NODE)] * 2)
+    assert first.trusted not in authorities.issue_credentials("n1").trusted
 
 
 async def test_a_rekey_brings_another_one_whatever_the_age(store) -> None:
     authorities = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await authorities.maintain([NODE])
     stolen = authorities.all[0]
-    await store.barrier.keyring.rekey(b"k" * 32, None, authorities.renewed())
+    await store.barrier.keyring.rekey(b"k" * 32, None, authorities.build_rotated_record())
     for _ in range(2):
-        await authorities.maintain([authorities.told(NODE)])
+        await authorities.maintain([authorities.add_trust_report(NODE)])
     assert stolen not in authorities.all
     assert len(authorities.all) == 1
     assert authorities.all[0].signs
@@ -87,14 +87,14 @@ async def test_after_a_power_cut_a_node_has_the_authorities_that_the_others_trus
     store.bootstrap()
     await store.enter(None)
     while not store.log.is_active:
-        await store.log.next_change(1.0)
+        await store.log.wait_for_change(1.0)
     await store.barrier.keyring.initialize(root_key)
     store.barrier.unseal(root_key)
     authorities = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await authorities.maintain([NODE])
     await authorities.replace()
     while len(authorities.all) > 1 or not authorities.all[0].signs:
-        await authorities.maintain([authorities.told(NODE)])
+        await authorities.maintain([authorities.add_trust_report(NODE)])
     newest = authorities.all
     await store.close()
     shutil.rmtree(tmp_path / "store")

@@ -27,11 +27,11 @@ class GatewayHarness:
     """A gateway over a log, a pipeline and an active node that a test directs."""
 
     def __init__(self, *, is_active: bool = False) -> None:
-        self.lead = 3 if is_active else 0
-        self.followed = 0
+        self.active_term = 3 if is_active else 0
+        self.traceable_term = 0
         self.applied_index = 5
         self.is_cut_off = False
-        self.is_stuck = False
+        self.is_blocked_by_full_disk = False
         self.is_behind = False
         self.era = 0
         self.events: list[str] = []
@@ -50,17 +50,17 @@ class GatewayHarness:
             raise ProposalRejected("cut off")
         return self.applied_index
 
-    def confirm(self, term: int) -> asyncio.Future[int | None]:
+    def confirm_leadership(self, term: int) -> asyncio.Future[int | None]:
         self.events.append("prove")
         proof = asyncio.get_running_loop().create_future()
-        proof.set_result(None if self.is_cut_off or self.lead != term else self.applied_index)
+        proof.set_result(None if self.is_cut_off or self.active_term != term else self.applied_index)
         return proof
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         self.on_pause()
         await asyncio.sleep(0)
 
-    async def until_applied(self, index: int, seconds: float) -> bool:
+    async def wait_until_applied(self, index: int, seconds: float) -> bool:
         self.events.append(f"until {index}")
         return self.applied_index >= index
 
@@ -91,7 +91,7 @@ def committing(index: int, result=None, error: Exception | None = None):
     async def run(request: Request):
         ticket = WriteFuture()
         CURRENT_WRITES.get().follow(ticket)
-        ticket.settle(index)
+        ticket.resolve(index)
         if error is not None:
             raise error
         return result
@@ -141,7 +141,7 @@ async def test_a_refusal_for_want_of_space_waits_for_no_proof() -> None:
 
 async def test_one_node_alone_needs_no_proof() -> None:
     harness = GatewayHarness(is_active=True)
-    harness.confirm = lambda _term: None
+    harness.confirm_leadership = lambda _term: None
     assert (await harness.ask()).data == {"path": "secret/x"}
     await harness.ask("update")
     assert harness.events == ["run", "run"]
@@ -186,7 +186,7 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        if not harness.lead:
+        if not harness.active_term:
             return Response(data={"old": False})
         harness.is_cut_off = True
         if error is not None:
@@ -194,7 +194,7 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
         return Response(data={"old": True})
 
     def deposed() -> None:
-        harness.lead, harness.is_cut_off = 0, False
+        harness.active_term, harness.is_cut_off = 0, False
 
     harness.run, harness.on_pause = run, deposed
     harness.is_cut_off = operation == "read"
@@ -208,11 +208,11 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
 
 async def test_a_node_alone_may_be_sealed_while_it_answers() -> None:
     harness = GatewayHarness(is_active=True)
-    harness.confirm = lambda _term: None
+    harness.confirm_leadership = lambda _term: None
 
     async def run(request):
-        del harness.confirm
-        harness.lead, harness.is_cut_off = 0, True
+        del harness.confirm_leadership
+        harness.active_term, harness.is_cut_off = 0, True
         return Response()
 
     harness.run = run
@@ -225,7 +225,7 @@ async def test_what_made_another_node_active_is_not_done_again() -> None:
 
     async def step_down(request):
         record_side_effect()
-        harness.lead = 0
+        harness.active_term = 0
 
     harness.run = step_down
     assert await harness.ask("update") is None
@@ -239,7 +239,7 @@ async def test_a_refused_write_goes_to_the_next_active_node() -> None:
         ticket = WriteFuture()
         CURRENT_WRITES.get().follow(ticket)
         ticket.fail(NotActive("lost"))
-        harness.lead = 0
+        harness.active_term = 0
         ticket.result()
 
     harness.run = run
@@ -257,10 +257,10 @@ async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
         ticket = WriteFuture()
         CURRENT_WRITES.get().follow(ticket)
         if fate == "committed":
-            ticket.settle(3)
+            ticket.resolve(3)
         elif fate == "uncertain":
             ticket.fail(CommitUnknown("?"))
-        harness.lead = 0
+        harness.active_term = 0
         raise NotActive("lost")
 
     harness.run = run
@@ -356,7 +356,7 @@ async def test_this_node_may_become_active_meanwhile() -> None:
     harness.run = committing(4)
 
     def win() -> None:
-        harness.lead = 3
+        harness.active_term = 3
 
     harness.on_pause = win
     await harness.ask("update")
@@ -400,7 +400,7 @@ async def test_who_wants_no_forwarding_is_sent_away_at_once_unless_it_can_be_ans
 
 async def test_a_node_whose_disk_is_full_has_reads_answered_by_the_active_one() -> None:
     harness = GatewayHarness()
-    harness.is_stuck = True
+    harness.is_blocked_by_full_disk = True
     assert (await harness.ask("read")).raw.body == b"{}"
     assert harness.events == ["forward"]
     harness.where = Where.OWN
@@ -435,7 +435,7 @@ async def test_what_another_node_sent_is_answered_here_or_refused() -> None:
     harness.run = committing(9, error=NotActive("lost half-way"))
     with pytest.raises(CommitUnknown):
         await harness.gateway.handle_forwarded(request)
-    harness.lead = 0
+    harness.active_term = 0
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert "forward" not in harness.events  # never sent on twice
@@ -445,20 +445,20 @@ async def test_what_its_sender_can_find_is_written_in_one_lead_only() -> None:
     """In a later one of this node it may have been sent to another one meanwhile."""
     harness = GatewayHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
-    request.lead = harness.lead - 1
+    request.lead = harness.active_term - 1
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)
     assert not harness.events
-    request.lead = harness.lead + 1
+    request.lead = harness.active_term + 1
 
     async def run(request):
         changes = CURRENT_WRITES.get()
-        changes.look_over(settled)
-        harness.lead += 1
-        changes.look_over(settled)
+        changes.record_visible_writes(settled)
+        harness.active_term += 1
+        changes.record_visible_writes(settled)
 
     settled = WriteFuture()
-    settled.settle(1)
+    settled.resolve(1)
     harness.run = run
     with pytest.raises(ForwardRejected):
         await harness.gateway.handle_forwarded(request)

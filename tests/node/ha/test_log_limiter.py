@@ -8,7 +8,7 @@ def test_the_same_line_is_said_again_after_a_minute_with_how_often_it_was_not() 
     repeats = LogLimiter(lambda: moment)
 
     def tell(reason: str) -> None:
-        repeats.tell(lambda event, **fields: said.append((event, fields)), "refused", reason=reason)
+        repeats.log(lambda event, **fields: said.append((event, fields)), "refused", reason=reason)
 
     while moment < 1.5 * REPEAT_INTERVAL_SECONDS:
         tell("one")

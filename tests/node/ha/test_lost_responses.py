@@ -45,7 +45,7 @@ class Standby:
     def __init__(self, node, first) -> None:
         self._node, self.first = node, first
         self._log = node.store.log
-        self.followed = self._log.lead
+        self.traceable_term = self._log.active_term
         router = node.core.parts.router
         self.gateway = Gateway(
             self, node.core.pipeline.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
@@ -63,8 +63,8 @@ class Standby:
         if first is None:
             return pack_response(encode_response(request.id, await self.carry_out(request)), request.index)
         await first(request)
-        self.followed += 1
-        self._node.store.traces.begin(self.followed)  # by the first entry of the next leader
+        self.traceable_term += 1
+        self._node.store.traces.on_new_leader(self.traceable_term)  # by the first entry of the next leader
         raise ForwardOutcomeUnknown("the connection was lost")
 
     async def carry_out(self, request: Request):
@@ -159,7 +159,7 @@ async def test_what_has_happened_in_part_only_is_unknown(node) -> None:
 async def test_without_another_leader_nobody_knows(node, monkeypatch) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
     standby = Standby(node, nothing)
-    monkeypatch.setattr(node.store.traces, "begin", lambda _term: None)
+    monkeypatch.setattr(node.store.traces, "on_new_leader", lambda _term: None)
     with pytest.raises(CommitUnknown):
         await standby.ask("update", "kv/data/x", {"data": {}})
 

@@ -31,7 +31,7 @@ class Log:
         await self.may_answer.wait()
         return 7
 
-    async def next_change(self, seconds: float) -> None:
+    async def wait_for_change(self, seconds: float) -> None:
         await asyncio.sleep(0.001)
 
 

@@ -16,7 +16,7 @@ async def test_nothing_is_looked_for_once_the_root_key_is_there() -> None:
     succession = RootKeyDistributor(store, lambda reason: None)
     with capture_logs() as said:
         running = asyncio.ensure_future(succession.run())
-        succession.miss()
+        succession.on_root_key_missing()
         for _ in range(5):
             await asyncio.sleep(0)
         running.cancel()

@@ -19,20 +19,20 @@ def roster(store, clock):
 
 async def test_only_news_is_written(store, roster) -> None:
     assert roster.find("a") == NodeRecord()
-    await roster.note("a", RECORD)
+    await roster.store_record("a", RECORD)
     assert roster.find("a") == RECORD
     index = store.applied_index
-    await roster.note("a", RECORD)
+    await roster.store_record("a", RECORD)
     assert store.applied_index == index
     moved = build_own_record("http://b:8200", "https://b:8201", "1.2")
-    await roster.note("a", moved)
+    await roster.store_record("a", moved)
     assert roster.find("a") == moved
 
 
 async def test_an_operators_decision_is_not_undone_by_an_echo(roster) -> None:
-    await roster.note("a", RECORD)
+    await roster.store_record("a", RECORD)
     await roster.set_non_voter("a", non_voter=True)
-    await roster.note("a", build_own_record("http://c:8200", "https://c:8201", "1.3"))
+    await roster.store_record("a", build_own_record("http://c:8200", "https://c:8201", "1.3"))
     assert roster.find("a").non_voter
     await roster.set_non_voter("a", non_voter=False)
     assert not roster.find("a").non_voter
@@ -42,16 +42,16 @@ async def test_an_operators_decision_is_not_undone_by_an_echo(roster) -> None:
 
 async def test_silence_is_counted_since_this_node_is_active(roster, clock) -> None:
     assert roster.silence_seconds("a") is None
-    await roster.note("a", RECORD)
+    await roster.store_record("a", RECORD)
     clock[0] += 7
     assert roster.silence_seconds("a") == 7
-    roster.begin()
+    roster.reset_echo_times()
     assert roster.silence_seconds("a") is None
 
 
 async def test_a_node_that_left_is_forgotten(roster) -> None:
-    await roster.note("a", RECORD)
-    await roster.forget("a")
+    await roster.store_record("a", RECORD)
+    await roster.delete_record("a")
     assert roster.find("a") == NodeRecord()
     assert roster.silence_seconds("a") is None
 

@@ -105,12 +105,12 @@ def test_a_holder_gives_up_when_it_leads_no_more_or_never_could():
 
 
 async def test_an_answer_that_is_not_consul_s_keeps_nobody_from_trying_again(consul, monkeypatch):
-    pages, ask = {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]}, ConsulAgent._ask
+    pages, ask = {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]}, ConsulAgent._send_request
 
     async def through_a_proxy(agent, method, path, *more):
         return pages[path].pop() if pages.get(path) else await ask(agent, method, path, *more)
 
-    monkeypatch.setattr(ConsulAgent, "_ask", through_a_proxy)
+    monkeypatch.setattr(ConsulAgent, "_send_request", through_a_proxy)
     one, two = Contender(consul, "one"), Contender(consul, "two")
     one.lock.start()
     await until(lambda: one.leads)

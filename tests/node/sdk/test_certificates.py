@@ -24,7 +24,7 @@ USERS = {
     "web": create_tls_context,
     "ldap": lambda pem: Settings(certificate=pem).tls(),
     "database": lambda pem: build_client_context("verify-full", TLSFiles(authority=pem)),
-    "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).context(),
+    "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).create_tls_context(),
 }
 
 

@@ -14,8 +14,8 @@ async def test_a_shamir_seal_without_its_key_can_do_nothing():
     with pytest.raises(SealUnavailable):
         await ShamirSeal().unwrap(b"x")
     with pytest.raises(UnwrapFailed):
-        ShamirSeal().keyed(b"short")
-    assert "with key" in repr(ShamirSeal().keyed(bytes(32)))
+        ShamirSeal().with_key(b"short")
+    assert "with key" in repr(ShamirSeal().with_key(bytes(32)))
 
 
 def test_kinds_and_who_holds_what():

@@ -10,8 +10,8 @@ from strongroom_storage.seal.errors import SealUnavailable
 
 
 class TestShamir(SealSuite):
-    seal = pytest.fixture(lambda _self: ShamirSeal().keyed(bytes(range(32))))
-    stranger = pytest.fixture(lambda _self: ShamirSeal().keyed(bytes(32)))
+    seal = pytest.fixture(lambda _self: ShamirSeal().with_key(bytes(range(32))))
+    stranger = pytest.fixture(lambda _self: ShamirSeal().with_key(bytes(32)))
     away = pytest.fixture(lambda _self: ShamirSeal())
     rotate = pytest.fixture(lambda _self: None)
 

@@ -17,7 +17,7 @@ def test_an_authority_from_a_file_as_people_save_it(tmp_path):
     pem = trustme.CA().cert_pem.bytes()
     file.write_bytes("\ufeffAussteller: Grüße\r\n".encode() + pem.replace(b"\n", b"\r\n"))
     (target,) = targets(leader_ca_cert_file=str(file))
-    assert target.context().get_ca_certs()
+    assert target.create_tls_context().get_ca_certs()
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ async def test_the_data_of_a_node_is_not_opened_under_another_name(tmp_path):
     store.bootstrap()
     await store.enter(None)
     if not store.log.is_active:
-        await store.log.next_change(20)
+        await store.log.wait_for_change(20)
     await store.close()
 
     reason = r"has the data of the node \"one\", and the configuration names this one \"two\": set node_id = \"one\""

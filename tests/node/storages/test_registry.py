@@ -42,7 +42,7 @@ async def test_a_storage_opens_by_its_stanza(tmp_path, kind, postgres):
     await store.start()
     assert store.barrier.is_sealed
     assert not store.barrier.keyring.is_initialized
-    assert (store.shared is None) == (folder is None)
+    assert (store.shared_backend is None) == (folder is None)
     await store.close()
 
 

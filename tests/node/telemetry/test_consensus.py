@@ -54,7 +54,7 @@ async def test_everything_that_is_declared_is_shown(node) -> None:
     register_raft_metrics(node, lambda: node.is_active, metrics)
     await node.store.log.change_members(lambda members: members.with_learner("n1", "127.0.0.1:2"))
     node.store.log.stats.traffic["n1"] = PeerTraffic()
-    families = {family.name.removeprefix("vault."): family for family in metrics.families()}
+    families = {family.name.removeprefix("vault."): family for family in metrics.collect_families()}
     declared = {one.name: one for one in DECLARED if one.name.startswith(PREFIXES)}
     declared.pop("raft_storage.stats.applied_index")  # a node without a cluster has it, too
     assert {name for name in families if not name.startswith("core.handle")} == declared.keys()

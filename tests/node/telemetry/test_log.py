@@ -97,7 +97,7 @@ def test_an_exception_is_logged_without_text_or_variables(log, stream):
 
 async def test_what_no_task_caught_is_logged_without_its_text(log, stream):
     loop = asyncio.get_running_loop()
-    log.watch(loop)
+    log.capture_loop_exceptions(loop)
     loop.call_exception_handler({"message": "hunter2", "exception": ValueError("hunter2")})
     loop.set_exception_handler(None)
     assert "unhandled failure in the event loop" in stream.getvalue()
@@ -129,7 +129,7 @@ def test_a_reader_that_went_away_stops_nothing():
 
 def test_a_tap_hears_until_it_is_closed(log):
     heard = []
-    close = log.tap(heard.append, "info")
+    close = log.subscribe(heard.append, "info")
     structlog.get_logger("core").info("one")
     close()
     close()
@@ -140,9 +140,9 @@ def test_a_tap_hears_until_it_is_closed(log):
 def test_a_tap_hears_what_is_not_written(log, stream):
     heard = []
     log.set_level("warn", "http")
-    assert log.number_of_any == LEVELS["info"]
-    close = log.tap(heard.append, "debug")
-    assert log.number_of_any == LEVELS["debug"]
+    assert log.lowest_threshold == LEVELS["info"]
+    close = log.subscribe(heard.append, "debug")
+    assert log.lowest_threshold == LEVELS["debug"]
     for name in ("http", "core", "new"):
         structlog.get_logger(name).trace("too fine")
         structlog.get_logger(name).debug("fine")
@@ -153,7 +153,7 @@ def test_a_tap_hears_what_is_not_written(log, stream):
     assert stream.getvalue().count("\n") == 1
     close()
     assert log.levels()["http"] == "warn"
-    assert log.number_of("new") == log.number_of_any == LEVELS["info"]
+    assert log.get_threshold("new") == log.lowest_threshold == LEVELS["info"]
 
 
 def test_dropped_messages_are_cheap(log):

@@ -45,8 +45,8 @@ def test_requests_are_counted_by_operation_and_mount():
 def test_calls_of_a_seal_are_counted():
     metrics = Metrics()
     assert "vault_seal" not in scraped(metrics)
-    metrics.seal_called("encrypt", 0.002, is_failed=False)
-    metrics.seal_called("encrypt", 0.004, is_failed=True)
+    metrics.record_seal_call("encrypt", 0.002, is_failed=False)
+    metrics.record_seal_call("encrypt", 0.004, is_failed=True)
     text = scraped(metrics)
     assert "vault_seal_encrypt 2\n" in text
     assert "vault_seal_encrypt_error 1\n" in text
@@ -60,7 +60,7 @@ def test_every_scrape_can_be_parsed_and_names_a_metric_once():
     metrics = Metrics()
     for mount in ("a-b/", "a/b/", "ä/"):
         metrics.request(0.001, mount, "read")
-    metrics.token_created("userpass", 'auth/"x"/', 3600, "service")
+    metrics.record_token_created("userpass", 'auth/"x"/', 3600, "service")
     names = [family.name for family in text_string_to_metric_families(scraped(metrics))]
     assert len(names) == len(set(names))
 
@@ -70,18 +70,18 @@ def test_made_up_mounts_do_not_pile_up_and_unmounted_ones_go():
     for number in range(100):
         metrics.request(0.001, f"m{number}/", "read")
     assert scraped(metrics).count("# TYPE vault_route_") == 5
-    metrics.forget_routes({"m1/"})
+    metrics.drop_unmounted_routes({"m1/"})
     assert scraped(metrics).count("# TYPE vault_route_") == 1
 
 
 def test_mounts_that_are_gone_leave_room_for_others():
     metrics = Metrics(MetricsSettings(series_max=5))
     for number in range(10):
-        metrics.token_created("userpass", f"auth/m{number}/", 60, "service")
+        metrics.record_token_created("userpass", f"auth/m{number}/", 60, "service")
         metrics.summary("connections.wait", connection="one", mount=f"m{number}/").observe(1.0)
-    metrics.seal_called("encrypt", 0.1, is_failed=False)
-    metrics.forget_routes({"auth/m1/", "m1/", "auth/new/", "new/"})
-    metrics.token_created("userpass", "auth/new/", 60, "service")
+    metrics.record_seal_call("encrypt", 0.1, is_failed=False)
+    metrics.drop_unmounted_routes({"auth/m1/", "m1/", "auth/new/", "new/"})
+    metrics.record_token_created("userpass", "auth/new/", 60, "service")
     metrics.summary("connections.wait", connection="one", mount="new/").observe(1.0)
     text = scraped(metrics)
     assert text.count("\nvault_token_creation{") == text.count("\nvault_connections_wait_count{") == 2
@@ -93,7 +93,7 @@ def test_mounts_that_are_gone_leave_room_for_others():
 def test_the_cluster_is_a_label_where_vault_has_it():
     metrics = Metrics(cluster=lambda: "one")
     metrics.readings.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
-    metrics.token_created("token", "auth/token/", 60, "service")
+    metrics.record_token_created("token", "auth/token/", 60, "service")
     text = scraped(metrics)
     assert 'vault_core_unsealed{cluster="one"} 1\n' in text
     assert "vault_core_locked_users 0\n" in text

@@ -19,7 +19,7 @@ def log():
 
 async def test_lines_come_from_any_thread_until_the_reader_leaves(log):
     changes = []
-    stream = LogStream(log, "debug", format_standard_line, lambda: changes.append(log.number_of_any))
+    stream = LogStream(log, "debug", format_standard_line, lambda: changes.append(log.lowest_threshold))
     pieces = aiter(stream)
     log.write("error", "core", "before", {})
     assert await anext(pieces) == b""

@@ -32,7 +32,7 @@ def backend(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Backend]
 
 
 def keys_of(backend: Backend) -> list[bytes]:
-    seek, found, position = backend.seeker(), [], b"\x00"
+    seek, found, position = backend.create_seeker(), [], b"\x00"
     while (key := seek(position)) is not None:
         found.append(key)
         position = key + b"\x00"
@@ -41,7 +41,7 @@ def keys_of(backend: Backend) -> list[bytes]:
 
 def test_empty(backend: Backend) -> None:
     assert backend.get(b"a") is None
-    assert backend.seeker()(b"\x00") is None
+    assert backend.create_seeker()(b"\x00") is None
     backend.apply([(b"absent", None)])
     assert keys_of(backend) == []
 
@@ -49,11 +49,11 @@ def test_empty(backend: Backend) -> None:
 def test_runs_are_what_seeks_find(backend: Backend) -> None:
     backend.apply([(b"%03d" % n, b"") for n in range(0, 20, 2)])
     keys = keys_of(backend)
-    following, records = backend.run(b"003"), backend.run_records(b"003")
+    following, records = backend.scan_keys(b"003"), backend.scan_records(b"003")
     assert [following(3), following(100), following(1)] == [keys[2:5], keys[5:], []]
     assert [records(3), records(100)] == [[(key, b"") for key in part] for part in (keys[2:5], keys[5:])]
-    assert backend.run(b"004")(100) == keys[2:]
-    assert backend.run(b"zoo")(3) == []
+    assert backend.scan_keys(b"004")(100) == keys[2:]
+    assert backend.scan_keys(b"zoo")(3) == []
 
 
 def test_changes_are_made_in_order(backend: Backend) -> None:
@@ -101,7 +101,7 @@ def test_equals_a_dictionary(
                     model[key] = record
             assert keys_of(backend) == sorted(model)
             assert all(backend.get(key) == record for key, record in model.items())
-            seek = backend.seeker()
+            seek = backend.create_seeker()
             for position in positions:
                 assert seek(position) == min((key for key in model if key >= position), default=None)
         backend.close()

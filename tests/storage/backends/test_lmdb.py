@@ -44,7 +44,7 @@ def test_a_snapshot_is_one_moment(tmp_path: Path) -> None:
     snapshot.release()
     copy = LMDBBackend(tmp_path / "copy", read_only=True)
     assert [copy.get(b"%04d" % n) for n in range(300)] == [b"%d" % n * 100 for n in range(300)]
-    assert copy.seeker()(b"later") is None
+    assert copy.create_seeker()(b"later") is None
     copy.close()
     backend.close()
 
@@ -115,7 +115,7 @@ def test_pages_that_were_never_written_are_not_missed(tmp_path: Path, deletes_ma
     """LMDB does not write what one transaction took and gave back, at the end of the file either."""
     records = end_early(tmp_path, deletes_many=deletes_many)
     backend = LMDBBackend(tmp_path)
-    assert dict(backend.moment().items()) == records
+    assert dict(backend.open_read_view().items()) == records
     backend.close()
 
 
@@ -132,7 +132,7 @@ def test_a_store_opens_only_with_all_pages_in_use(tmp_path: Path) -> None:
         except StoreCorrupt:
             refused += 1
             continue
-        assert dict(backend.moment().items()) == records
+        assert dict(backend.open_read_view().items()) == records
         backend.close()
     assert refused > 10
 
@@ -181,7 +181,7 @@ def test_a_full_disk_changes_nothing_and_is_over_when_there_is_space(tmp_path: P
         store.close()
         again = LMDBBackend(disk.folder)
         assert again.get(b"newest") == b"new"
-        assert sum(1 for _ in again.moment().items()) == kept + 2
+        assert sum(1 for _ in again.open_read_view().items()) == kept + 2
         again.close()
 
 
@@ -206,7 +206,7 @@ def test_what_is_appended_to_a_full_disk_may_be_appended_again(tmp_path: Path) -
             store.append(records)
         disk.empty()
         store.append(records)
-        assert dict(store.moment().items()) == dict(records)
+        assert dict(store.open_read_view().items()) == dict(records)
         store.close()
 
 
@@ -241,7 +241,7 @@ def put_many(backend: LMDBBackend, count: int) -> dict[bytes, bytes]:
 def test_a_moment_is_read_on_another_thread_while_the_store_changes(tmp_path: Path) -> None:
     backend = LMDBBackend(tmp_path)
     records = put_many(backend, 3000)
-    moment = backend.moment()
+    moment = backend.open_read_view()
     with ThreadPoolExecutor(1) as thread:
         reading = thread.submit(lambda: dict(moment.items()))
         for number in range(3000):
@@ -256,7 +256,7 @@ def test_a_moment_that_ends_while_it_is_read_says_so(tmp_path: Path) -> None:
     backend = LMDBBackend(tmp_path)
     put_many(backend, 3000)
     for end in ("close", "grow", "adopt", "backend"):
-        moment = backend.moment()
+        moment = backend.open_read_view()
         reading = moment.items()
         assert next(reading)[0] == b"00000"
         if end == "close":
@@ -268,7 +268,7 @@ def test_a_moment_that_ends_while_it_is_read_says_so(tmp_path: Path) -> None:
             put_many(other, 3000)
             other.sync()
             other.close()
-            backend.adopt(tmp_path / "other" / DATA_FILE)
+            backend.replace_with(tmp_path / "other" / DATA_FILE)
         else:
             backend.close()
         with pytest.raises(StoreCorrupt, match="over"):
@@ -283,7 +283,7 @@ def test_a_store_adopts_the_file_of_another(tmp_path: Path) -> None:
     other.sync()
     other.close()
     epoch = backend.epoch
-    backend.adopt(tmp_path / "other" / DATA_FILE)
+    backend.replace_with(tmp_path / "other" / DATA_FILE)
     assert (backend.get(b"k"), backend.get(b"gone")) == (b"new", None)
     assert backend.epoch > epoch
     assert not (tmp_path / "other" / DATA_FILE).exists()
@@ -313,7 +313,7 @@ def test_what_was_replaced_is_deleted_later(tmp_path: Path) -> None:
         other.apply([(b"k", b"new")])
         other.sync()
         other.close()
-        retired = backend.adopt(tmp_path / "other" / DATA_FILE)
+        retired = backend.replace_with(tmp_path / "other" / DATA_FILE)
         assert retired.exists()
         assert list(tmp_path.glob("retired-*")) == [retired]
         backend.close()

@@ -195,7 +195,7 @@ async def test_nothing_of_a_replaced_store_is_remembered(vault: Any) -> None:
     # The same index, other content: what an old snapshot of another history may well hold.
     stored = before[b"a/k"]
     vault.put_back({**before, b"a/k": index.to_bytes(8, "big") + stored[8:]})
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     assert view.index_of("k") == index
     assert view.get_checked("k", bytes) == b"first"
     assert view.get("k") == b"first"
@@ -208,7 +208,7 @@ async def test_what_was_in_flight_is_not_seen_over_a_replaced_store(vault: Any) 
     with vault.barrier.view("a/").transaction() as tx:
         tx.put("k", b"2")
     vault.put_back(old)
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     with vault.barrier.view("a/").transaction() as later:
         assert later.get("k") == b"1"
     vault.log.fail()

@@ -17,24 +17,24 @@ DAY = 24 * 3600
 
 
 def test_round_trip() -> None:
-    keyring = Keyring.first(b"a" * 32, NOW).rotated(b"b" * 32, NOW + 5).counted({1: 10, 2: 3})
+    keyring = Keyring.create(b"a" * 32, NOW).with_new_term(b"b" * 32, NOW + 5).with_counts({1: 10, 2: 3})
     keyring = replace(keyring, rotation=RotationConfig(1_000_000, 2 * DAY, is_enabled=False))
-    opened = Keyring.opened(ROOT, b"core/keyring", keyring.sealed(ROOT, b"core/keyring"))
+    opened = Keyring.decrypt(ROOT, b"core/keyring", keyring.encrypt(ROOT, b"core/keyring"))
     assert opened == keyring
     assert opened.active.term == 2
 
 
 def test_flips_other_keys_and_places_are_refused() -> None:
-    sealed = Keyring.first(b"a" * 32, NOW).sealed(ROOT, b"p")
+    sealed = Keyring.create(b"a" * 32, NOW).encrypt(ROOT, b"p")
     for at in range(len(sealed)):
         changed = bytearray(sealed)
         changed[at] ^= 0x10
         with pytest.raises((FrameInvalid, StoreCorrupt)):
-            Keyring.opened(ROOT, b"p", bytes(changed))
+            Keyring.decrypt(ROOT, b"p", bytes(changed))
     with pytest.raises(FrameInvalid):
-        Keyring.opened(bytes(32), b"p", sealed)
+        Keyring.decrypt(bytes(32), b"p", sealed)
     with pytest.raises(FrameInvalid):
-        Keyring.opened(ROOT, b"q", sealed)
+        Keyring.decrypt(ROOT, b"q", sealed)
 
 
 @pytest.mark.parametrize(
@@ -50,13 +50,13 @@ def test_flips_other_keys_and_places_are_refused() -> None:
 )
 def test_nonsense_under_the_right_key_is_damage(content: object) -> None:
     with pytest.raises(StoreCorrupt):
-        Keyring.opened(ROOT, b"p", b"\x01" + AEAD(ROOT).seal(codec.pack(content), b"p"))
+        Keyring.decrypt(ROOT, b"p", b"\x01" + AEAD(ROOT).seal(codec.pack(content), b"p"))
 
 
 @given(st.integers(0, 2**33), st.floats(0, 1e6), st.sampled_from([0, DAY, 5 * DAY]), st.booleans())
 def test_when_rotation_is_due(encryptions: int, age: float, interval: int, is_enabled: bool) -> None:
     keyring = replace(
-        Keyring.first(bytes(32), NOW), rotation=RotationConfig(interval_seconds=interval, is_enabled=is_enabled)
+        Keyring.create(bytes(32), NOW), rotation=RotationConfig(interval_seconds=interval, is_enabled=is_enabled)
     )
     by_use = encryptions >= OPERATIONS_MAX_DEFAULT
     by_age = interval > 0 and NOW + age >= NOW + interval
@@ -64,9 +64,9 @@ def test_when_rotation_is_due(encryptions: int, age: float, interval: int, is_en
 
 
 def test_counts_never_shrink() -> None:
-    keyring = Keyring.first(bytes(32), NOW).counted({1: 9})
-    assert keyring.counted({1: 4}).active.encryptions == 9
-    assert keyring.counted({}).active.encryptions == 9
+    keyring = Keyring.create(bytes(32), NOW).with_counts({1: 9})
+    assert keyring.with_counts({1: 4}).active.encryptions == 9
+    assert keyring.with_counts({}).active.encryptions == 9
 
 
 @pytest.mark.parametrize(
@@ -75,8 +75,8 @@ def test_counts_never_shrink() -> None:
 )
 def test_refused_rotation_rules(rotation: RotationConfig) -> None:
     with pytest.raises(ValueError, match=r"max_operations|interval"):
-        rotation.checked()
+        rotation.validate()
 
 
 def test_keys_do_not_show() -> None:
-    assert "aaaa" not in repr(Keyring.first(b"a" * 32, NOW))
+    assert "aaaa" not in repr(Keyring.create(b"a" * 32, NOW))

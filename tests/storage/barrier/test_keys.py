@@ -69,7 +69,7 @@ async def test_a_standby_of_the_first_release_follows_rotations_and_rekeys(vault
 
 async def test_a_standby_follows_with_what_it_was_handed_before(vault: Any, standby: Barrier) -> None:
     for root_key in (OTHER_ROOT, ROOT[::-1]):
-        standby.keys.inherit(vault.barrier.keys.successor(root_key))
+        standby.keys.import_root_key(vault.barrier.keys.export_root_key(root_key))
         await vault.barrier.keyring.rekey(root_key)
     assert standby.keys.is_root_key(ROOT)
     await vault.put("k", b"v")
@@ -95,11 +95,11 @@ async def test_a_standby_that_was_not_handed_the_root_key_leaves_new_records_to_
     for attempt in (standby.keyring.rotate, lambda: standby.keyring.rekey(OTHER_ROOT)):
         with pytest.raises(NotActive):
             await attempt()
-    for refused in (standby.view("").transaction, standby.keys.root_key, standby.keys.successor):
+    for refused in (standby.view("").transaction, standby.keys.root_key, standby.keys.export_root_key):
         with pytest.raises(NotActive):
             refused()
     assert not await standby.keyring.maintain()
-    standby.keys.inherit(vault.barrier.keys.successor())
+    standby.keys.import_root_key(vault.barrier.keys.export_root_key())
     assert standby.view("").get("new") == b"v"
     assert standby.keys.is_root_key(ROOT[::-1])
     assert not standby.keys._heirs._keys
@@ -108,9 +108,9 @@ async def test_a_standby_that_was_not_handed_the_root_key_leaves_new_records_to_
 async def test_a_member_of_another_history_hands_over_nothing(vault: Any, make_vault: Any) -> None:
     other = await make_vault()
     with pytest.raises(RootKeyInvalid):
-        vault.barrier.keys.inherit(other.barrier.keys.successor(OTHER_ROOT))
+        vault.barrier.keys.import_root_key(other.barrier.keys.export_root_key(OTHER_ROOT))
     with pytest.raises(RootKeyInvalid):
-        vault.barrier.keys.inherit(b"nonsense")
+        vault.barrier.keys.import_root_key(b"nonsense")
 
 
 async def test_refresh_looks_only_if_the_keys_changed(vault: Any, standby: Barrier, monkeypatch) -> None:
@@ -150,13 +150,13 @@ async def test_a_replaced_store_may_have_another_key_in_a_term(vault: Any) -> No
     await vault.put("a/k", b"2")
     first = vault.records()
     vault.put_back(fork)
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     vault.log.machine.reload()
     await vault.barrier.keyring.rotate()
     await vault.put("a/k", b"3")
     sealed = vault.barrier.keyring.status().encryptions
     vault.put_back(first)
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     assert vault.barrier.view("a/").get("k") == b"2"
     assert vault.barrier.keyring.status().term == 2
     # Term 1 is the same key in all of them: what it has sealed stays counted.
@@ -169,8 +169,8 @@ async def test_a_store_that_the_root_key_does_not_open_is_told(vault: Any) -> No
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     vault.put_back(old)
     with pytest.raises(RootKeyInvalid):
-        vault.barrier.replaced()
+        vault.barrier.on_store_replaced()
     vault.barrier.seal()
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     vault.barrier.unseal(ROOT)
     assert vault.barrier.view("a/").get("k") == b"1"

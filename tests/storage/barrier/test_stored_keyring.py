@@ -182,7 +182,7 @@ async def test_keys_that_a_replaced_store_does_not_hold_are_not_used(vault: Any,
     await asyncio.sleep(0)
     vault.log.release()
     vault.put_back(old)
-    vault.barrier.replaced()
+    vault.barrier.on_store_replaced()
     with pytest.raises(CommitUnknown):
         await changing
     assert vault.barrier.keyring.status().term == 1

@@ -102,7 +102,7 @@ def test_verification_holds_the_new_key_until_its_shares_come_back():
     assert progress.offer_verification("w", b"b" * 33) is not None
     assert progress.matches(b"new" * 8)
     assert not progress.matches(b"new" * 7)
-    progress.forget()
+    progress.wipe()
     assert not progress.is_verifying
     assert not progress.matches(b"new" * 8)
     assert not progress.matches(b"")
@@ -115,7 +115,7 @@ def test_a_root_generation_wants_its_nonce_and_different_shares():
     generation.offer("n", b"a" * 33, 2)
     with pytest.raises(CeremonyRejected, match="already been provided"):
         generation.offer("n", b"a" * 33, 2)
-    generation.forget()
+    generation.wipe()
     assert (generation.otp, len(generation.given)) == ("", 0)
 
 

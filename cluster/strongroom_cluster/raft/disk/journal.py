@@ -1,8 +1,8 @@
 """The Raft log as the consensus core sees it: an in-memory list, backed by a journal that is synced afterwards.
 
-Appending never blocks. The driver collects the unwritten entries (`take`), writes and syncs them, on a thread if the
-disk is slow (`write`), and reports completion (`written`). Until then `durable_index` lags, and those entries must not
-be acknowledged. The camel-case methods are the interface that pysyncobj calls.
+Appending never blocks. The driver collects the unwritten entries (`take_unwritten`), writes and syncs them, on a thread
+if the disk is slow (`write`), and reports completion (`mark_written`). Until then `durable_index` lags, and those
+entries must not be acknowledged. The camel-case methods are the interface that pysyncobj calls.
 """
 
 from collections.abc import Iterator
@@ -124,7 +124,7 @@ class RaftJournal:
             self._add_to_memory((entry.data, entry.index, entry.term))
         applied = [restored for restored, _ in self.restores if restored <= index]
         if applied:
-            self.restored_at(applied[-1])
+            self.evict_before_restore(applied[-1])
 
     def _distrust_vote(self, term: int) -> None:
         """Treat the vote in `term` as already cast if the ballot is older than a term that this node has been in."""
@@ -155,12 +155,12 @@ class RaftJournal:
 
     @property
     def is_dirty(self) -> bool:
-        """Return whether there are unwritten steps for `take`."""
+        """Return whether there are unwritten steps for `take_unwritten`."""
         return bool(self._steps)
 
     @property
     def is_writing(self) -> bool:
-        """Return whether a write has been taken but not yet reported as `written`."""
+        """Return whether a write has been taken but not yet reported as `mark_written`."""
         return self._writing_last >= 0
 
     def term_at(self, index: int) -> int | None:
@@ -185,7 +185,7 @@ class RaftJournal:
         return tuple(found)
 
     @property
-    def newest_members(self) -> tuple[int, bytes] | None:
+    def latest_members(self) -> tuple[int, bytes] | None:
         """Return the index and encoding of the latest configuration, or None if the in-memory log has none."""
         return self._members[-1] if self._members else None
 
@@ -205,7 +205,7 @@ class RaftJournal:
             at += 1
         self.deleteEntriesTo(at)
 
-    def restored_at(self, index: int) -> None:
+    def evict_before_restore(self, index: int) -> None:
         """Evict the entries before an applied restore.
 
         They lead to a different state, so followers must not get them.
@@ -227,7 +227,7 @@ class RaftJournal:
         self.restores.clear()
         self.commit_index = self.durable_index = index
 
-    def forget_unwritten(self) -> None:
+    def discard_unwritten(self) -> None:
         """Discard the entries that are neither durable nor known to be committed."""
         keep = max(self.durable_index, self.commit_index)
         if self.last_index > keep >= self.base_index:
@@ -235,8 +235,8 @@ class RaftJournal:
 
     # Writing
 
-    def take(self) -> JournalWrite:
-        """Return the unwritten steps. Call `written` before calling this again."""
+    def take_unwritten(self) -> JournalWrite:
+        """Return the unwritten steps. Call `mark_written` before calling this again."""
         steps, self._steps = self._steps, []
         self._writing_last = self.last_index
         return JournalWrite(steps, self.last_index)
@@ -253,7 +253,7 @@ class RaftJournal:
                 if isinstance(step, int):
                     storage.sync()
                     done = position
-                    self.acknowledged.cut(step)
+                    self.acknowledged.truncate_after(step)
                     storage.truncate_after(step)
                     done = position + 1
                 else:
@@ -266,9 +266,9 @@ class RaftJournal:
             self._undone = steps[done:]
         newest = next((step for step in reversed(steps[:done]) if not isinstance(step, int)), None)
         if newest is not None:
-            self.acknowledged.add(LogEnd(newest[2], newest[1]))
+            self.acknowledged.advance(LogEnd(newest[2], newest[1]))
 
-    def written(self) -> None:
+    def mark_written(self) -> None:
         """Mark the taken entries as durable, except those truncated in the meantime or left unwritten by a full disk.
 
         Unwritten steps are requeued ahead of all later ones.
@@ -284,7 +284,7 @@ class RaftJournal:
         self.durable_index = max(self.durable_index, reached)
         self._writing_last = -1
         if self.acknowledged.is_missing:
-            self.acknowledged.look(LogEnd(self.entry_at(self.durable_index)[2], self.durable_index))
+            self.acknowledged.check_recovered(LogEnd(self.entry_at(self.durable_index)[2], self.durable_index))
 
     def _queue_step(self, step: LogEntry | int) -> None:
         """Queue a step. A truncation also drops the queued entries that it would delete."""

@@ -18,30 +18,30 @@ class DiskMonitor:
         self._configuration = configuration
         self._leave_at = 0.0  # earliest time to transfer leadership for lack of space
 
-    def note(self, part: DiskConsumer, *, is_full: bool) -> None:
+    def record_write_result(self, part: DiskConsumer, *, is_full: bool) -> None:
         """Record whether a write to the journal or the store failed for lack of space."""
-        if self._place.space.note(part, now(), is_full=is_full):
+        if self._place.space.record_write_result(part, now(), is_full=is_full):
             if is_full:
                 self._place.events.log(RaftEvent.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
                 self._leave_at = now()
             else:
                 self._place.events.log(RaftEvent.DISK_SPACE, part=part.value)
-            self._configuration.review_space()
+            self._configuration.update_disk_outlook()
 
-    def note_free(self, free_bytes: int) -> bool:
+    def record_free_space(self, free_bytes: int) -> bool:
         """Record the free space on this node and return whether its disk status changed."""
         space = self._place.space
-        if not space.note_free(free_bytes):
+        if not space.record_free_space(free_bytes):
             return False
         if not space.is_low:
             self._place.events.log(RaftEvent.DISK_SPACE, free_bytes=free_bytes)
         else:
             self._place.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
             self._delay_transfer()
-        self._configuration.review_space()
+        self._configuration.update_disk_outlook()
         return True
 
-    def note_peer(self, peer: str, progress: FollowerProgress, room: DiskStatus) -> None:
+    def record_peer_status(self, peer: str, progress: FollowerProgress, room: DiskStatus) -> None:
         """Record a follower's disk status. Entries that it dropped while its disk was full are resent."""
         was_full, progress.room = progress.is_full, room
         if progress.is_full:
@@ -51,9 +51,9 @@ class DiskMonitor:
         if room is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
         self._place.events.log(RaftEvent.PEER_ROOM, peer=peer, room=room.name.lower())
-        self._configuration.review_space()
+        self._configuration.update_disk_outlook()
 
-    def should_leave(self, moment: float) -> bool:
+    def should_transfer_leadership(self, moment: float) -> bool:
         """Return whether to transfer leadership to voters that have space and form a quorum without this node.
 
         After returning True, return False for `TRANSFER_RETRY_SECONDS`.

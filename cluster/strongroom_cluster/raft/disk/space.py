@@ -49,7 +49,7 @@ class DiskStatus(IntEnum):
     NONE = 2  # accepts no entries
 
     @classmethod
-    def of(cls, value: int) -> "DiskStatus":
+    def from_wire(cls, value: int) -> "DiskStatus":
         """Convert the value in a message. An unknown value from a newer version means no space."""
         return cls(min(value, cls.NONE))
 
@@ -84,7 +84,7 @@ class DiskSpace:
         """Return whether a component has space or is due for a retry."""
         return not self._again_at or self._again_at.get(part, now) <= now
 
-    def note(self, part: DiskConsumer, now: float, *, is_full: bool) -> bool:
+    def record_write_result(self, part: DiskConsumer, now: float, *, is_full: bool) -> bool:
         """Record the result of a write and return whether the component's status changed."""
         was_full = part in self._again_at
         if is_full:
@@ -93,7 +93,7 @@ class DiskSpace:
             del self._again_at[part]
         return is_full is not was_full
 
-    def note_free(self, free_bytes: int) -> bool:
+    def record_free_space(self, free_bytes: int) -> bool:
         """Record the free space and return whether `is_low` changed."""
         was_low = self.is_low
         self.free_bytes = free_bytes

@@ -84,14 +84,14 @@ class AckWatermark:
         self._mark = mark
         self.newest, self.term = mark.load()
         self.is_missing = end < self.newest
-        self.add(end)
+        self.advance(end)
 
-    def add(self, end: LogEnd) -> None:
+    def advance(self, end: LogEnd) -> None:
         """Raise the watermark to `end`, which is durable and may now be acknowledged."""
         if end > self.newest:
             self._set_watermark(end)
 
-    def cut(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Clear the watermark before conflicting, uncommitted entries after `index` are truncated.
 
         The change is synced first: a power failure in between must not leave a watermark without its entry.
@@ -103,9 +103,9 @@ class AckWatermark:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.newest or not self.is_missing:
             self._set_watermark(end)
-        self.look(end)
+        self.check_recovered(end)
 
-    def look(self, end: LogEnd) -> None:
+    def check_recovered(self, end: LogEnd) -> None:
         """Clear `is_missing` once the log's `end` is at least as up-to-date as the watermark.
 
         An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and
@@ -115,7 +115,7 @@ class AckWatermark:
             self.is_missing = False
             _log.info("log is whole again", term=end.term, index=end.last_index)
 
-    def give_up(self, end: LogEnd) -> None:
+    def accept_loss(self, end: LogEnd) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
         self._set_watermark(end, is_synced=True)
         self.is_missing = False

@@ -24,7 +24,7 @@ class JournalWriter:
 
     def write(self) -> None:
         """Write and sync the pending entries."""
-        work = self._core.next_write()
+        work = self._core.take_next_write()
         if work is None:
             return
         self._place.stats.sync_entries.observe(len(work.steps))
@@ -36,7 +36,7 @@ class JournalWriter:
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
-                self._core.synced()
+                self._core.on_synced()
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
@@ -51,10 +51,10 @@ class JournalWriter:
             self._core.fail(error)
         else:
             self._record_sync_duration(syncing.result())
-            self._core.synced()
+            self._core.on_synced()
 
     def _record_sync_duration(self, seconds: float) -> None:
-        self._place.pace.note(seconds)
+        self._place.pace.record_sync(seconds)
         self._place.stats.sync_seconds.observe(seconds)
         if seconds > SLOW_SYNC_SECONDS:
             self._place.events.log(RaftEvent.DISK_SLOW, seconds=round(seconds, 3))

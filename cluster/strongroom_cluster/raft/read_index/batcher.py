@@ -17,7 +17,7 @@ class ReadIndexBatcher:
         self._readers: list[asyncio.Future[int | None]] | None = None
         self._sending: asyncio.Handle | None = None
 
-    def ask(self) -> "asyncio.Future[int | None]":
+    def request_read_index(self) -> "asyncio.Future[int | None]":
         """Join the current batch and return a future for its read index, which is None if none is available."""
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[int | None] = loop.create_future()
@@ -26,22 +26,24 @@ class ReadIndexBatcher:
         else:
             self._readers = [answered]
             self._sending = loop.call_soon(self._send)
-            self._core.read(partial(self._resolve_batch, now(), self._readers))  # may call back immediately
+            self._core.request_read_index(
+                partial(self._resolve_batch, now(), self._readers)
+            )  # may call back immediately
         return answered
 
-    def close(self) -> None:
+    def close_batch(self) -> None:
         """Close the current batch: the core may now send its request at any time, so later reads must not share it."""
         self._readers = None
 
-    def end(self) -> None:
+    def cancel_pending(self) -> None:
         """Cancel the pending send because the node is stopping. Reads after a restart begin a new batch."""
-        self.close()
+        self.close_batch()
         if self._sending is not None:
             self._sending.cancel()
 
     def _send(self) -> None:
-        self.close()
-        self._core.ask()
+        self.close_batch()
+        self._core.send_read_requests()
 
     def _resolve_batch(self, began: float, readers: list[asyncio.Future[int | None]], index: int | None) -> None:
         if readers is self._readers:

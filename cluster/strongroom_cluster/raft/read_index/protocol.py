@@ -42,10 +42,10 @@ class ReadIndexProtocol:
         self._asked = asked  # reads waiting for the leader's response
         self._wake = wake
 
-    def read(self, answer: ReadCallback) -> None:
+    def request_read_index(self, answer: ReadCallback) -> None:
         """Request a read index. `answer` receives it once it is applied locally, or None on failure.
 
-        Call `seek` soon afterwards, once for all pending reads.
+        Call `send_requests` soon afterwards, once for all pending reads.
         """
         deadline = now() + self._place.timings.read_seconds_max
         if self._configuration.is_removed or self._configuration.is_excluded:
@@ -55,24 +55,24 @@ class ReadIndexProtocol:
         else:
             self._asked.add(answer, deadline)
 
-    def seek(self, moment: float) -> None:
+    def send_requests(self, moment: float) -> None:
         """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
             self._request_read_index(moment)
-        elif self._proved.needs_round and not self._proved.is_under_way and self._raft.is_settled:
+        elif self._proved.needs_round and not self._proved.is_round_in_flight and self._raft.is_established_leader:
             self._confirm_leadership(moment)
 
-    def refuse_misplaced(self) -> None:
+    def fail_stale_role_reads(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
         if self._raft.is_leader:
-            self._asked.refuse_all()
+            self._asked.fail_all()
         else:
-            self._proved.refuse_all()
+            self._proved.fail_all()
 
-    def refuse_all(self) -> None:
+    def fail_all(self) -> None:
         """Fail all pending reads."""
-        self._proved.refuse_all()
-        self._asked.refuse_all()
+        self._proved.fail_all()
+        self._asked.fail_all()
 
     def expire(self, moment: float) -> None:
         """Fail the reads that are past their deadline."""
@@ -87,7 +87,7 @@ class ReadIndexProtocol:
         fresh = moment - 2 * self._place.timings.heartbeat_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
         able = [
-            (self._raft.answered_at(name, 0.0), name)
+            (self._raft.get_last_response_time(name, 0.0), name)
             for name in voters
             if name in self._configuration.connected and progress[name].snapshot is None
         ]
@@ -105,13 +105,13 @@ class ReadIndexProtocol:
         leader = self._raft.leader
         if self._asked.is_idle or leader is None or leader == self._place.name:
             return
-        number = self._asked.next_question(moment, self._place.timings.election_seconds_min)
+        number = self._asked.next_request_number(moment, self._place.timings.election_seconds_min)
         if number:
             self._place.network.send(leader, wire.ReadRequest(self._raft.term, number))
 
     # Messages
 
-    def take(self, peer: str, message: wire.Message) -> bool:
+    def handle_fast_path(self, peer: str, message: wire.Message) -> bool:
         """Handle a message on the fast path if it affects only pending reads. Return whether it was handled.
 
         Between writes, all messages qualify. They skip the pump, which would be a third of the cost of a read.
@@ -124,7 +124,7 @@ class ReadIndexProtocol:
             case wire.AppendEntries(entries=()):
                 return self._following.on_heartbeat(peer, message)
             case wire.AppendResponse():
-                return self._followers.on_echo(peer, message)
+                return self._followers.on_heartbeat_ack(peer, message)
             case _:
                 return False
         return True
@@ -139,20 +139,20 @@ class ReadIndexProtocol:
         if peer not in members or not raft.is_leader or term != raft.term:
             send(peer, wire.ReadReply(raft.term, number, 0))
         elif (
-            raft.is_settled
+            raft.is_established_leader
             and peer in members.voters
             and self._place.name in members.voters
             and len(members.voters) <= _PAIR_DECIDES
         ):
             send(peer, wire.ReadReply(term, number, raft.commit_index))
         else:
-            self.read(lambda index: send(peer, wire.ReadReply(term, number, index or 0)))
+            self.request_read_index(lambda index: send(peer, wire.ReadReply(term, number, index or 0)))
 
     def _on_reply(self, term: int, number: int, index: int) -> None:
         """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
         raft, verified = self._raft, self._following.verified
         if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
-            raft.learn_commit(index)
+            raft.advance_commit_index(index)
             self._wake()
-        self._asked.learn(number, index)
-        self._asked.settle(raft.applied_index)
+        self._asked.on_read_reply(number, index)
+        self._asked.complete_ready(raft.applied_index)

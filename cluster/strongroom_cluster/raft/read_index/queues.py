@@ -34,7 +34,7 @@ class LeaderReads:
         return self._unsent > 0
 
     @property
-    def is_under_way(self) -> bool:
+    def is_round_in_flight(self) -> bool:
         """Return whether a round is in flight for some read. Reads that arrive meanwhile share the next round."""
         return len(self._queue) > self._unsent
 
@@ -43,14 +43,14 @@ class LeaderReads:
         self._queue.append(_PendingRead(answer, deadline))
         self._unsent += 1
 
-    def begin(self, commit_index: int, number: int) -> None:
+    def assign_round(self, commit_index: int, number: int) -> None:
         """Assign round `number`, which is about to be sent, and `commit_index` to the reads that have no round."""
         for waiting in itertools.islice(self._queue, len(self._queue) - self._unsent, None):
             waiting.index = commit_index
             waiting.round = number
         self._unsent = 0
 
-    def settle(self, answered_round: int, applied_index: int) -> None:
+    def complete_ready(self, answered_round: int, applied_index: int) -> None:
         """Complete the reads whose index is applied and whose round a majority has acknowledged."""
         queue = self._queue
         while queue and 0 < queue[0].round <= answered_round and queue[0].index <= applied_index:
@@ -65,7 +65,7 @@ class LeaderReads:
                 self._unsent -= 1
             waiting.answer(None)
 
-    def refuse_all(self) -> None:
+    def fail_all(self) -> None:
         """Fail all reads, for example because this node lost leadership."""
         queue, self._queue = self._queue, deque()
         self._unsent = 0
@@ -95,7 +95,7 @@ class FollowerReads:
         """Queue a read."""
         self._waiting.append(_PendingRead(answer, deadline))
 
-    def next_question(self, now: float, patience_seconds: float) -> int:
+    def next_request_number(self, now: float, patience_seconds: float) -> int:
         """Return the number of a request to send now, or 0 if none is due. Retry after `patience_seconds`."""
         if self._asked and now >= self._asked_until:
             self._waiting = self._asked + self._waiting
@@ -107,11 +107,11 @@ class FollowerReads:
         self._asked_until = now + patience_seconds
         return self._number
 
-    def ask_again(self) -> None:
+    def schedule_retry(self) -> None:
         """Make the in-flight request due for a retry: the leader changed, and the old one may never respond."""
         self._asked_until = 0.0
 
-    def learn(self, number: int, index: int) -> None:
+    def on_read_reply(self, number: int, index: int) -> None:
         """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
         if number == self._number and index:
             asked, self._asked = self._asked, []
@@ -119,7 +119,7 @@ class FollowerReads:
                 waiting.index = index
                 self._known.append(waiting)
 
-    def settle(self, applied_index: int) -> None:
+    def complete_ready(self, applied_index: int) -> None:
         """Complete the reads whose index is applied."""
         if self._known:
             ready = [waiting for waiting in self._known if waiting.index <= applied_index]
@@ -140,7 +140,7 @@ class FollowerReads:
         for waiting in late:
             waiting.answer(None)
 
-    def refuse_all(self) -> None:
+    def fail_all(self) -> None:
         """Fail all reads."""
         late = self._waiting + self._asked + self._known
         self._waiting, self._asked, self._known = [], [], []

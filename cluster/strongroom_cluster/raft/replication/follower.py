@@ -36,28 +36,28 @@ class FollowerReplication:
         self._owed = owed
         self.verified = (0, 0)
 
-    def hear_leader(self, peer: str, term: int, number: int) -> bool:
+    def accept_leader(self, peer: str, term: int, number: int) -> bool:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
         raft = self._raft
         if term < raft.term:
             self._place.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=number))
             return False
-        if term > raft.term and not self._elections.enter(term):
-            self._elections.hear_leader()  # the term cannot be persisted, but the leader is alive
+        if term > raft.term and not self._elections.enter_term(term):
+            self._elections.record_leader_contact()  # the term cannot be persisted, but the leader is alive
             return False
-        self._elections.hear_leader()
+        self._elections.record_leader_contact()
         if raft.leader != peer or term != raft.term or raft.is_leader:
             self._place.stats.followed += 1
             self._place.events.log(RaftEvent.FOLLOWS, peer=peer, term=term)
-            self._reads.ask_again()
+            self._reads.schedule_retry()
         return True
 
     def on_append(self, peer: str, message: wire.AppendEntries) -> None:
         """Handle AppendEntries: append the entries that pass the consistency check."""
-        if not self.hear_leader(peer, message.term, message.round):
+        if not self.accept_leader(peer, message.term, message.round):
             return
         place, raft = self._place, self._raft
-        message = self._restoration.admit(peer, message)
+        message = self._restoration.truncate_unstaged(peer, message)
         if place.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
@@ -65,7 +65,7 @@ class FollowerReplication:
         verdict = match_entries(place.journal, message, truncates_conflicts_only=is_strict)
         if verdict.verified is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
-            raft.take_entries(peer, message.term)
+            raft.handle_append_entries(peer, message.term)
             self._send_ack(peer, verdict.wanted, message.round, is_success=False)
             return
         commit = min(message.commit, verdict.verified)
@@ -74,10 +74,10 @@ class FollowerReplication:
             place.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
         if verdict.entries or verdict.truncates:
             behind = (verdict.previous_index, verdict.previous_term)
-            raft.take_entries(peer, message.term, commit, behind, verdict.entries)
+            raft.handle_append_entries(peer, message.term, commit, behind, verdict.entries)
         else:
-            raft.take_entries(peer, message.term, commit)
-        self._configuration.adopt()
+            raft.handle_append_entries(peer, message.term, commit)
+        self._configuration.adopt_latest()
         self._acknowledge_append(peer, verdict.verified, message)
 
     def on_heartbeat(self, peer: str, message: wire.AppendEntries) -> bool:
@@ -87,7 +87,7 @@ class FollowerReplication:
             return False
         if self.verified != (message.term, message.previous_index):
             return False
-        self._elections.hear_leader()
+        self._elections.record_leader_contact()
         raft.postpone_election()
         self._send_ack(peer, min(message.previous_index, self._place.journal.durable_index) + 1, message.round)
         return True
@@ -100,9 +100,9 @@ class FollowerReplication:
         if verified <= durable or not message.entries:
             self._send_ack(peer, min(verified, durable) + 1, message.round)
         else:
-            self._owed.owe(peer, term, verified, message.round)
+            self._owed.defer(peer, term, verified, message.round)
 
-    def pay_ack(self) -> None:
+    def send_deferred_ack(self) -> None:
         """Send the deferred acknowledgment after a journal sync."""
         if self._owed.due is None:
             return

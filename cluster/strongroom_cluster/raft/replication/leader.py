@@ -42,7 +42,7 @@ class LeaderReplication:
         """Reset the record of the last round for a new term."""
         self._sent = (0, 0)
 
-    def has_news(self, moment: float) -> bool:
+    def is_round_due(self, moment: float) -> bool:
         """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
         last_index, commit_index = self._sent
         if last_index != self._place.journal.last_index:
@@ -63,9 +63,9 @@ class LeaderReplication:
     def begin_round(self) -> None:
         """Start a new round and assign the waiting reads to it."""
         self._round += 1
-        if self._raft.is_settled:
+        if self._raft.is_established_leader:
             self._place.stats.read_rounds += self.reads.needs_round
-            self.reads.begin(self._raft.commit_index, self._round)
+            self.reads.assign_round(self._raft.commit_index, self._round)
 
     def send_entries(self, peer: str, progress: FollowerProgress) -> None:
         """Send as many entries as the window allows, or a heartbeat if there are none."""
@@ -76,7 +76,7 @@ class LeaderReplication:
         while True:
             start = progress.next_index
             entries = journal.entries_from(start, BATCH_BYTES, BATCH_ENTRIES) if progress.may_send else ()
-            entries = self._restoration.sendable(peer, entries)
+            entries = self._restoration.filter_sendable(peer, entries)
             term = journal.term_at(start - 1)
             if term is None:
                 raise LogDiverged(f"entry {start - 1} for {peer} is not in the log")
@@ -85,7 +85,7 @@ class LeaderReplication:
             )
             if not entries:
                 return
-            progress.sent(entries[-1][1], sum(len(entry[0]) for entry in entries))
+            progress.record_sent(entries[-1][1], sum(len(entry[0]) for entry in entries))
             if progress.next_index > journal.last_index or not progress.may_send:
                 return
 
@@ -109,15 +109,15 @@ class LeaderReplication:
             return
         self._record_status(peer, progress, message.round, message.room)
         if message.is_success:
-            self._catchup.caught_up(peer, progress)
+            self._catchup.on_caught_up(peer, progress)
             self._advance_match_index(peer, progress, message)
             self._send_more(peer, progress)
-        elif progress.refuse(message.next_index, message.round, self._round):
-            self._raft.note_durable(peer, progress.acked)  # lower than before if the follower lost entries
+        elif progress.on_rejected(message.next_index, message.round, self._round):
+            self._raft.set_match_index(peer, progress.acked)  # lower than before if the follower lost entries
             self._round += 1
             self._send_more(peer, progress)
 
-    def on_echo(self, peer: str, message: wire.AppendResponse) -> bool:
+    def on_heartbeat_ack(self, peer: str, message: wire.AppendResponse) -> bool:
         """Handle a response on the fast path if it only confirms leadership. Return whether it was handled.
 
         That is the case if it acknowledges only committed entries, as the slowest follower's response does, and there
@@ -144,33 +144,33 @@ class LeaderReplication:
     def _record_status(self, peer: str, progress: FollowerProgress, number: int, room: int) -> None:
         self._record_response(peer, progress, number)
         if room != progress.room:
-            self._disks.note_peer(peer, progress, DiskStatus.of(room))
+            self._disks.record_peer_status(peer, progress, DiskStatus.from_wire(room))
 
     def _record_response(self, peer: str, progress: FollowerProgress, number: int) -> None:
-        self._raft.note_answer(peer)
+        self._raft.record_response(peer)
         if number > progress.round:
             progress.round = number
-            self.settle_reads()
+            self.complete_confirmed_reads()
 
     def _advance_match_index(self, peer: str, progress: FollowerProgress, message: wire.AppendResponse) -> None:
         """Advance a follower's match index, which the commit rule counts."""
-        progress.accept(message.next_index, message.round)
-        self._raft.note_durable(peer, progress.acked)
+        progress.on_accepted(message.next_index, message.round)
+        self._raft.set_match_index(peer, progress.acked)
 
-    def settle_reads(self) -> None:
+    def complete_confirmed_reads(self) -> None:
         """Complete the reads whose round a majority has acknowledged."""
-        if not self.reads.is_under_way:
+        if not self.reads.is_round_in_flight:
             return
         members, progress = self._configuration.members, self._configuration.progress
         voters = [progress[name].round for name in members.voters if name in progress]
         needed = len(members.voters) // 2
         answered = sorted(voters, reverse=True)[needed - 1] if needed else self._round
-        self.reads.settle(answered, self._raft.applied_index)
+        self.reads.complete_ready(answered, self._raft.applied_index)
 
-    def note_contact(self) -> None:
+    def record_last_contact(self) -> None:
         """Record the time since each other voter last responded. Called every second on the leader."""
         moment = now()
         for name in self._configuration.members.voters:
             if name != self._place.name:
-                silence = moment - self._raft.answered_at(name, moment)
+                silence = moment - self._raft.get_last_response_time(name, moment)
                 self._place.stats.contact_seconds.observe(silence)

@@ -28,7 +28,7 @@ class DeferredAck:
     def __init__(self) -> None:
         self.due: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
-    def owe(self, leader: str, term: int, verified: int, number: int) -> None:
+    def defer(self, leader: str, term: int, verified: int, number: int) -> None:
         """Defer a response to the latest round, covering all entries received from this leader in this term."""
         if self.due is not None and self.due[:2] == (leader, term):
             verified = max(verified, self.due[2])

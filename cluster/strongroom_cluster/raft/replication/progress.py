@@ -60,7 +60,7 @@ class OutgoingSnapshot:
         self.idle_rounds = 0
         return True
 
-    def note_round(self) -> None:
+    def count_round(self) -> None:
         """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
         self.idle_rounds += 1
         if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
@@ -98,13 +98,13 @@ class FollowerProgress:
         """Return whether the follower's disk is full, so that it accepts no entries."""
         return self.room is DiskStatus.NONE
 
-    def sent(self, last_index: int, size: int) -> None:
+    def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""
         self._sent.append((last_index, size))
         self._sent_bytes += size
         self.next_index = last_index + 1
 
-    def accept(self, next_index: int, answered_round: int) -> None:
+    def on_accepted(self, next_index: int, answered_round: int) -> None:
         """Record that the follower has all entries below `next_index`. Later entries stay in flight."""
         self.accepted_round = max(self.accepted_round, answered_round)
         self.acked = max(self.acked, next_index - 1)
@@ -112,7 +112,7 @@ class FollowerProgress:
         while self._sent and self._sent[0][0] <= self.acked:
             self._sent_bytes -= self._sent.popleft()[1]
 
-    def refuse(self, next_index: int, asked_round: int, present_round: int) -> bool:
+    def on_rejected(self, next_index: int, asked_round: int, present_round: int) -> bool:
         """Handle a failed consistency check. Return True if it is not stale and replication restarts.
 
         A rejection is stale if its message was sent before the last restart. A rejection that requests acknowledged

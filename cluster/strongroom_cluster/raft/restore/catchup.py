@@ -30,7 +30,7 @@ class CatchupHost(Protocol):
         """Return the callback that schedules a pump."""
         ...
 
-    def installed(self, index: int, term: int) -> None:
+    def on_snapshot_installed(self, index: int, term: int) -> None:
         """Record that the state machine has installed a snapshot."""
         ...
 
@@ -93,7 +93,7 @@ class SnapshotCatchup:
             self._outgoing_pace[peer] = _ProgressTimer(now())
             self._place.events.log(RaftEvent.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
         else:
-            outgoing.note_round()
+            outgoing.count_round()
         self._send_parts(peer, outgoing, number)
 
     def _ask(self, peer: str, number: int) -> None:
@@ -129,7 +129,7 @@ class SnapshotCatchup:
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
 
-    def caught_up(self, peer: str, progress: FollowerProgress) -> None:
+    def on_caught_up(self, peer: str, progress: FollowerProgress) -> None:
         """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
         outgoing = progress.snapshot
         progress.end_snapshot()
@@ -144,7 +144,7 @@ class SnapshotCatchup:
     def on_part(self, peer: str, part: wire.SnapshotPart) -> None:
         """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
         # Follow the leader as for any of its messages. A commit index of 0 implies nothing about this log.
-        self._raft.take_entries(peer, part.term)
+        self._raft.handle_append_entries(peer, part.term)
         if self._ack_if_in_log(peer, part):
             return
         incoming = self._incoming
@@ -211,7 +211,7 @@ class SnapshotCatchup:
         if index > self._raft.commit_index:
             if self._place.journal.term_at(index) != part.state_term:
                 return False
-            self._raft.learn_commit(index)
+            self._raft.advance_commit_index(index)
             self._node.wake()
         known = min(self._raft.commit_index, self._place.journal.durable_index)
         self._send_response(peer, wire.AppendResponse(part.term, known + 1, True, part.round))
@@ -227,9 +227,9 @@ class SnapshotCatchup:
             self._abandon_snapshot(peer, part, incoming, error)
             return
         self._ready = (peer, part, incoming)
-        self.resume()
+        self.install_if_ready()
 
-    def resume(self) -> None:
+    def install_if_ready(self) -> None:
         """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
         if self._ready is None or self._place.journal.is_writing:
             return
@@ -241,7 +241,7 @@ class SnapshotCatchup:
             return
         try:
             incoming.install()
-            self._node.installed(part.state_index, part.state_term)
+            self._node.on_snapshot_installed(part.state_index, part.state_term)
         except StoreFull as error:
             self._abandon_snapshot(peer, part, incoming, error)
             return
@@ -257,13 +257,13 @@ class SnapshotCatchup:
             self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))
         self._node.wake()
 
-    def lost(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Discard a partial snapshot from a disconnected peer, which will resend it from the start."""
         if self._incoming is not None and self._incoming_from == peer and not self._is_finishing:
             self._incoming.close()
             self._incoming = None
 
-    def end(self) -> None:
+    def discard_incoming(self) -> None:
         """Discard any incoming snapshot because this node is withdrawing from the cluster."""
         incoming, self._incoming, self._ready = self._incoming, None, None
         self._is_finishing = False

@@ -115,7 +115,7 @@ class RestoreCoordinator:
     # Interface for the core
 
     @property
-    def is_under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
         return self._order is not None or bool(self._place.journal.restores)
 
@@ -129,7 +129,7 @@ class RestoreCoordinator:
         """
         if not self._node.may_propose:
             raise ProposalRejected("this node does not lead")
-        if self.is_under_way:
+        if self.is_in_progress:
             raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
             raise ProposalRejected("nothing is staged under this id")
@@ -139,7 +139,7 @@ class RestoreCoordinator:
         self._refused.clear()
         self._node.wake()
 
-    def end(self, reason: str) -> None:
+    def abort(self, reason: str) -> None:
         """Abort the requested restore, unless it is already in the log."""
         order, self._order = self._order, None
         if order is None:
@@ -148,7 +148,7 @@ class RestoreCoordinator:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
             self._place.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
-        self.tidy()
+        self.delete_unreferenced()
         order.failed(reason)
 
     def pump(self, moment: float) -> None:
@@ -159,9 +159,9 @@ class RestoreCoordinator:
             self._advance_restore(self._order, moment)
         if moment - self._heard > STAGED_TTL_SECONDS:
             self._heard = moment
-            self.tidy()
+            self.delete_unreferenced()
 
-    def tidy(self) -> None:
+    def delete_unreferenced(self) -> None:
         """Delete the staged states that no log entry or requested restore refers to."""
         needed = {stage for _, stage in self._place.journal.restores}
         if self._order is not None:
@@ -169,7 +169,7 @@ class RestoreCoordinator:
         incoming = self._incoming
         if incoming is not None and incoming.stage not in needed:
             self._drop_incoming()
-        self._stages.keep(needed)
+        self._stages.delete_except(needed)
 
     def _advance_restore(self, order: _RestoreRequest, moment: float) -> None:
         members = self._configuration.members
@@ -177,7 +177,7 @@ class RestoreCoordinator:
         held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
         needed = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != order.term:
-            self.end("this node does not lead any more")
+            self.abort("this node does not lead any more")
         elif len(held) >= needed and self._node.may_propose:
             self._majority_since = moment if self._majority_since is None else self._majority_since
             is_worth_waiting = any(
@@ -190,20 +190,20 @@ class RestoreCoordinator:
             _log.info("restoring", node=self._place.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
-            self.end(f"too many nodes cannot keep the snapshot, see their logs: {', '.join(sorted(self._refused))}")
+            self.abort(f"too many nodes cannot keep the snapshot, see their logs: {', '.join(sorted(self._refused))}")
         elif moment - self._moved > IDLE_TIMEOUT_SECONDS:
-            self.end(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
+            self.abort(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
 
     # Leader side
 
-    def began_term(self) -> None:
+    def on_term_started(self) -> None:
         """Reset the peers' staging progress for a new term."""
         for peer in list(self._sending):
             self._stop_sending(peer)
         self._holders.clear()
         self._refused.clear()
 
-    def lost(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Reset the staging progress of a disconnected peer, which may return without its staged state."""
         self._stop_sending(peer)
         self._holders.pop(peer, None)
@@ -218,7 +218,7 @@ class RestoreCoordinator:
         for progress in self._configuration.progress.values():
             progress.end_snapshot()
 
-    def sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
+    def filter_sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
         """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
         if self._place.journal.restores:
             for at, entry in enumerate(entries):
@@ -244,7 +244,7 @@ class RestoreCoordinator:
             sending = self._sending[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
             sending.quiet_rounds += 1
-            sending.outgoing.note_round()
+            sending.outgoing.count_round()
         self._send_parts(peer, sending, number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
@@ -301,7 +301,7 @@ class RestoreCoordinator:
 
     # Follower side
 
-    def admit(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
+    def truncate_unstaged(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for at, (data, index, _) in enumerate(message.entries):
             if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
@@ -320,7 +320,7 @@ class RestoreCoordinator:
         elif isinstance(message, wire.StagePart):
             self._on_part(peer, message)
         else:
-            self.tidy()
+            self.delete_unreferenced()
 
     def _on_part(self, peer: str, part: wire.StagePart) -> None:
         self._heard = now()
@@ -337,7 +337,7 @@ class RestoreCoordinator:
             if part.offset:
                 self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
                 return
-            self.tidy()
+            self.delete_unreferenced()
             incoming = self._incoming = _IncomingState(part.stage, peer, part.term, self._stages.receive(part.stage))
         if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
             self._request_next_part(peer, part, incoming)

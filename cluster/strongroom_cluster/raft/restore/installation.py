@@ -52,11 +52,11 @@ class RaftFileJournal(FileJournal):
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
-        self.exchange(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
+        self.reset_by_rename(self._draft / _JOURNAL, self._draft / _OLD_JOURNAL, index)
         self._intent.unlink()
         sync_directory(self._intent.parent)
 
-    def begin_behind(self, store: LMDBBackend, index: int) -> None:
+    def reset_if_behind(self, store: LMDBBackend, index: int) -> None:
         """Reset the journal at startup if it ends before `index`, which the store has already applied.
 
         The checkpoint is created first, so that the next start can repeat this after a crash.
@@ -126,7 +126,7 @@ class FileSnapshots:
     def open_reader(self) -> SnapshotStreamReader:
         """Open a reader on the current state."""
         machine = self._machine
-        moment = self._backend.moment()
+        moment = self._backend.open_read_view()
         return SnapshotStreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileSnapshotWriter":
@@ -184,7 +184,7 @@ class FileSnapshotWriter:
         """
         write_intent(self._folder / _INTENT, self.index)
         _place_checkpoint(self._folder, self.index)
-        retired = self._backend.adopt(self._draft / _LIVE / DATA_FILE)
+        retired = self._backend.replace_with(self._draft / _LIVE / DATA_FILE)
         self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
         self._installed()
 
@@ -210,7 +210,7 @@ class FileSnapshotWriter:
         if self.failure is not None or self._store is None:
             return
         try:
-            records = self._parser.take(data)
+            records = self._parser.feed(data)
             if records:
                 self._store.apply(records)
         except Exception as error:  # noqa: BLE001  -- reported by `finish`
@@ -226,7 +226,7 @@ class FileSnapshotWriter:
             machine = StateMachine(store)
             found = (machine.applied_index, machine.applied_term)
             stated = (self._parser.index, self._parser.term)
-            if not self._parser.is_whole or found != (self.index, self._term) or stated != found:
+            if not self._parser.is_complete or found != (self.index, self._term) or stated != found:
                 raise SnapshotInvalid("the snapshot is cut short, or of another moment than was said")
             store.sync()
         finally:
@@ -269,7 +269,7 @@ class MemorySnapshots:
         """Open a reader on the current state."""
         machine = self._machine
         return SnapshotStreamReader(
-            self._backend.moment(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES
+            self._backend.open_read_view(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES
         )
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "MemoryWriter":
@@ -293,19 +293,19 @@ class MemoryWriter:
         """Parse the next chunk and call `stored`."""
         self.offset = self.stored = self.offset + len(data)
         try:
-            self._records += self._parser.take(data)
+            self._records += self._parser.feed(data)
         except SnapshotInvalid as error:
             self.failure = error
         stored()
 
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash, then call `done`."""
-        is_right = self._parser.is_whole and (self._parser.index, self._parser.term) == (self.index, self._term)
+        is_right = self._parser.is_complete and (self._parser.index, self._parser.term) == (self.index, self._term)
         done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is cut short")))
 
     def install(self) -> None:
         """Replace the store's content with the snapshot."""
-        moment = self._backend.moment()
+        moment = self._backend.open_read_view()
         self._backend.apply([*((key, None) for key, _ in moment.items()), *self._records])
         self._installed()
 

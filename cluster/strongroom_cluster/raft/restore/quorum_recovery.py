@@ -56,7 +56,7 @@ class QuorumRecovery:
     members: Members
     replaced: int
 
-    def is_over(self, members: Members) -> bool:
+    def is_superseded_by(self, members: Members) -> bool:
         """Return whether a configuration from the log or the store is newer than the replaced one."""
         return members.generation > self.replaced
 
@@ -176,7 +176,7 @@ def load_quorum_recovery(folder: Path, stored: Members) -> QuorumRecovery | None
                 )
     except (StorageError, MembersInvalid) as error:
         raise QuorumRecoveryRejected(f"{path} is damaged; write {PEERS_FILE} again") from error
-    if rescue.is_over(stored):
+    if rescue.is_superseded_by(stored):
         end_quorum_recovery(folder)
         return None
     return rescue

@@ -182,9 +182,9 @@ class FileStagedStates:
             shared = self._open[stage] = _SharedStore(
                 self.folder / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
             )
-        return SnapshotStreamReader(shared.moment(), 0, 0, SNAPSHOT_WINDOW_BYTES)
+        return SnapshotStreamReader(shared.open_read_view(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
-    def keep(self, stages: set[bytes]) -> None:
+    def delete_except(self, stages: set[bytes]) -> None:
         """Delete all staged states except `stages`."""
         for stage in self._held - stages:
             self._held.discard(stage)
@@ -212,7 +212,7 @@ class FileStagedStates:
         shutil.rmtree(target, ignore_errors=True)
         (source / _CHECKPOINT).rename(target)
         sync_directory(self._folder)
-        retired = self._backend.adopt(source / _LIVE / DATA_FILE)
+        retired = self._backend.replace_with(source / _LIVE / DATA_FILE)
         (self._folder / INTENT).unlink()
         sync_directory(self._folder)
         self._held.discard(stage)
@@ -236,7 +236,7 @@ class _SharedStore:
         self._readers = 0
         self._is_open = True
 
-    def moment(self) -> "_SharedReadView":
+    def open_read_view(self) -> "_SharedReadView":
         """Return a view of the store for one reader."""
         self._readers += 1
         return _SharedReadView(self._store, self._release_reader)
@@ -256,7 +256,7 @@ class _SharedStore:
 
 class _SharedReadView:
     def __init__(self, store: LMDBBackend, release: Callable[[], None]) -> None:
-        self._moment = store.moment()
+        self._moment = store.open_read_view()
         self.items = self._moment.items
         self._release: Callable[[], None] | None = release
 
@@ -306,12 +306,12 @@ class StageReceiver:
     def _put(self, data: bytes) -> None:
         if self._draft is None:
             self._draft = StageDraft(self._stages.folder, _RECEIVED)
-        records = self._parser.take(data)
+        records = self._parser.feed(data)
         if records:
             self._draft.append(records)
 
     def _finish_draft(self) -> None:
-        if not self._parser.is_whole or self._draft is None:
+        if not self._parser.is_complete or self._draft is None:
             raise SnapshotInvalid("the snapshot is cut short")
         self._draft.finish()
 
@@ -345,7 +345,7 @@ def write_restore_metadata(folder: Path, before: Backend, index: int, term: int)
 
 
 def _list_generation_keys(backend: Backend) -> set[bytes]:
-    seek, found = backend.seeker(), set()
+    seek, found = backend.create_seeker(), set()
     key = seek(GENERATION_PREFIX)
     while key is not None and key.startswith(GENERATION_PREFIX):
         found.add(key)

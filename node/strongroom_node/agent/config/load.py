@@ -98,12 +98,12 @@ class _Merger:
         if name in self._fields and self._fields[name] != value:
             report.warn(f"{name} replaces the whole block at {self._places[name]}", block.position)
         self._fields[name] = value
-        self._places[name] = report.place(block.position)
+        self._places[name] = report.locate(block.position)
 
     def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
         field_name, labels, decode_block = _REPEATED[name]
         for block in list_blocks(tree, name, labels):
-            self._places.setdefault(name, report.place(block.position))
+            self._places.setdefault(name, report.locate(block.position))
             with self._collect_errors(report):
                 self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, report))
 
@@ -112,7 +112,7 @@ class _Merger:
         try:
             yield
         except HCLError as error:
-            self.errors.append(str(report.invalid(error)))
+            self.errors.append(str(report.build_error(error)))
 
     def finish(self) -> LoadedConfig:
         self._apply_environment()

@@ -36,7 +36,7 @@ class GenerateRoot:
     def reset(self) -> None:
         """Drop the attempt and wipe its shares."""
         if self._attempt is not None:
-            self._attempt.forget()
+            self._attempt.wipe()
             self._attempt = None
 
     def get_status(self, otp: str = "") -> dict[str, Any]:

@@ -48,7 +48,7 @@ class Rekey:
     def reset(self) -> None:
         """Drop the rekey in progress and wipe its shares."""
         if self._progress is not None:
-            self._progress.forget()
+            self._progress.wipe()
             self._progress = None
 
     def get_status(self) -> dict[str, Any]:

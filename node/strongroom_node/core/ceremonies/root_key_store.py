@@ -370,7 +370,7 @@ async def _unwrap_key(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
 
 def _apply_unseal_key(seal: Seal, unseal_key: bytes | None) -> Seal:
     """Return a Shamir seal with its unseal key set, or any other seal unchanged."""
-    return seal.keyed(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
+    return seal.with_key(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
 
 
 async def _wrap_verified(seal: Seal, payload: bytes) -> bytes:

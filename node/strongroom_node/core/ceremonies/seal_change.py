@@ -66,7 +66,7 @@ class SealChange:
     def reset(self) -> None:
         """Drop the attempt and wipe its shares."""
         if self._attempt is not None:
-            self._attempt.shares.forget()
+            self._attempt.shares.wipe()
             self._attempt = None
 
     def get_status(self) -> dict[str, Any]:

@@ -54,7 +54,7 @@ class ClusterJoiner:
                 raise BadRequest(REMOVED_MESSAGE)
             return True
         for target in targets:
-            target.checked()
+            target.validate()
         asking = self._request_invitation(targets, non_voter=non_voter)
         try:
             await self._request_from_target(asking)
@@ -94,8 +94,8 @@ class ClusterJoiner:
         return JoinClient(JoinCandidate(settings.node_id, settings.address, non_voter, LATEST_FORMAT), targets)
 
     async def _request_from_target(self, asking: JoinClient) -> None:
-        invitation = await asking.invitation()
-        self._repeats.tell(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
+        invitation = await asking.request_invitation()
+        self._repeats.log(_log.info, "invited", address=invitation.address, seal=invitation.seal_kind)
         await self._keeper.accept_invitation(PendingMember(asking, invitation, self._store))
 
     async def _retry_join(self, asking: JoinClient) -> None:
@@ -103,5 +103,5 @@ class ClusterJoiner:
             try:
                 await self._request_from_target(asking)
             except _REASONS as error:
-                self._repeats.tell(_log.info, "not joined yet", reason=str(error))
+                self._repeats.log(_log.info, "not joined yet", reason=str(error))
                 await asyncio.sleep(RETRY_INTERVAL_SECONDS)

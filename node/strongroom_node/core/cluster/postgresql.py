@@ -120,11 +120,11 @@ class PostgresqlBackend:
         """Start competing for leadership."""
         if self._lock is not None:
             self._lock.start()
-        self.log.enter()
+        self.log.start_campaigning()
 
     async def _release_leadership(self) -> None:
         """Release leadership and the lock."""
-        await self.log.leave()
+        await self.log.stop_campaigning()
         if self._lock is not None:
             await self._lock.stop()
 
@@ -132,7 +132,7 @@ class PostgresqlBackend:
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
         if self._founding is not None:
             self._founding.cancel()
-        self._certificate.forget()
+        self._certificate.invalidate()
         try:
             self._certificate.renew()
         except OSError as error:
@@ -144,7 +144,7 @@ class PostgresqlBackend:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + LEADER_TIMEOUT_SECONDS
         while not condition() and loop.time() < deadline:
-            await self.log.next_change(deadline - loop.time())
+            await self.log.wait_for_change(deadline - loop.time())
 
     async def leave(self) -> None:
         """Stop participating in the cluster. The node continues to follow the database."""
@@ -163,16 +163,16 @@ class PostgresqlBackend:
         """Create certificates if there are none, and record this node in the roster."""
         await self.authority.maintain(self._build_echo())
         self._certificate.renew()
-        self.roster.begin()
-        await self.roster.note(self.node_id, self.authority.told(self._own))
+        self.roster.reset_echo_times()
+        await self.roster.store_record(self.node_id, self.authority.add_trust_report(self._own))
 
     async def hand_over(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node took over."""
-        return await self.log.hand_over()
+        return await self.log.transfer_leadership()
 
     async def step_down(self) -> None:
         """Transfer leadership to another node. Raises Unavailable if there is none."""
-        if not await self.log.hand_over():
+        if not await self.log.transfer_leadership():
             raise Unavailable("no other node could take over")
         record_side_effect()
 
@@ -196,8 +196,8 @@ class PostgresqlBackend:
 
     async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other nodes, and return the records to commit with it."""
-        await self.succession.hand_over(root_key)
-        return self.authority.renewed()
+        await self.succession.distribute(root_key)
+        return self.authority.build_rotated_record()
 
     # --- background loops
 
@@ -224,9 +224,9 @@ class PostgresqlBackend:
             try:
                 self._certificate.renew()
                 self.log.addresses = self._list_addresses()
-                told = self.authority.told(self._own)
+                told = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
-                    await self.roster.note(self.node_id, told)
+                    await self.roster.store_record(self.node_id, told)
                     await self.authority.maintain(self._build_echo())
                 else:
                     await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
@@ -242,7 +242,7 @@ class PostgresqlBackend:
             for node_id in self.roster.all():
                 silence = self.roster.silence_seconds(node_id)
                 if (time.monotonic() - began if silence is None else silence) > ROSTER_EXPIRY_SECONDS:
-                    await self.roster.forget(node_id)
+                    await self.roster.delete_record(node_id)
                     _log.info("node forgotten, it was silent for long", node_id=node_id)
 
     def _build_echo(self) -> list[NodeRecord]:
@@ -265,7 +265,7 @@ class PostgresqlBackend:
         """React to applied entries, which may contain new keys or the initialization."""
         barrier = self.store.barrier
         self.succession.refresh()
-        if not self._certificate.is_made and not barrier.is_sealed:
+        if not self._certificate.is_issued and not barrier.is_sealed:
             with suppress(OSError):  # the echo loop retries, and logs the error
                 self._certificate.renew()  # the first CA may have arrived
         is_initialized = barrier.keyring.is_initialized
@@ -276,8 +276,8 @@ class PostgresqlBackend:
 
     def _on_state_replaced(self) -> None:
         """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
-        self._certificate.forget()
-        self.succession.replaced()
+        self._certificate.invalidate()
+        self.succession.on_store_replaced()
         self._core.replaced()
 
     def _lock_out(self, reason: str) -> None:
@@ -297,13 +297,13 @@ class PostgresqlBackend:
         if is_moved and not await has_left_address(self.store.peering, node_id, known.removeprefix("https://"), told):
             _log.warning("node is still where it was, somebody else tells another address", node_id=node_id)
             return
-        await self.roster.note(node_id, told)
+        await self.roster.store_record(node_id, told)
 
     async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
             return ForwardedResponse({}, self._own.cluster_address.encode())
-        return await self.succession.answer(request)
+        return await self.succession.handle_message(request)
 
     # --- status
 
@@ -335,7 +335,7 @@ class PostgresqlBackend:
         """Return this node's status. The disk is the one with its local copy, which keeps no reserve."""
         return NodeStatus(
             applied_index=self.log.applied_index,
-            disk_status="full" if self.log.is_stuck else "ok",
+            disk_status="full" if self.log.is_blocked_by_full_disk else "ok",
             disk_free_bytes=measure_free_bytes(self.store.folder),
         )
 

@@ -75,7 +75,7 @@ class RaftBackend(RaftCluster):
 
     def loops(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
-        return {"cluster": self.look_after, "readiness": self._readiness.run}
+        return {"cluster": self.run_maintenance, "readiness": self._readiness.run}
 
     def duties(self) -> Mapping[str, Loop]:
         """Return the loops that run autopilot and take automated snapshots."""
@@ -94,8 +94,8 @@ class RaftBackend(RaftCluster):
 
         Raises Unavailable if too few members are reachable; the root key is then not replaced.
         """
-        await self.succession.hand_over(root_key)
-        return self.authority.renewed()
+        await self.succession.distribute(root_key)
+        return self.authority.build_rotated_record()
 
     def when_changed(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the membership may have changed or the full state may have been replaced."""

@@ -72,11 +72,11 @@ class JoinAdmission:
             self._challenger.wipe()
         self._challenger, self._generation = None, -1
 
-    def challenge(self, node_id: str) -> dict[str, Any]:
+    def issue_challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
         kind, plan, wrapped = self._seal_facts.build_join_record()
         try:
-            challenge = self._get_challenger().challenge(node_id, self._monotonic())
+            challenge = self._get_challenger().issue_challenge(node_id, self._monotonic())
         except JoinRejected as error:
             raise BadRequest(str(error)) from error
         return {
@@ -85,21 +85,21 @@ class JoinAdmission:
             "seal_config": {"type": kind, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
         }
 
-    async def answer(self, candidate: JoinCandidate, challenge: str, proof: str) -> dict[str, Any]:
+    async def admit_node(self, candidate: JoinCandidate, challenge: str, proof: str) -> dict[str, Any]:
         """Verify that a node holds the join key, add it as a learner, and return its credentials.
 
         Raises BadRequest if the node is rejected, and Unavailable or CommitUnknown if the membership cannot change now.
         """
         try:
             asked, given = _decode_base64(challenge), _decode_base64(proof)
-            self._get_challenger().require_answer(asked, given, candidate, self._monotonic())
+            self._get_challenger().verify_proof(asked, given, candidate, self._monotonic())
             await self._add_learner(candidate)
-            credentials = self._authority.credentials(candidate.node_id)
+            credentials = self._authority.issue_credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no certificate authority yet")
             grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
         except JoinRejected as error:
-            self._repeats.tell(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
+            self._repeats.log(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))
             raise BadRequest(str(error)) from error
         _log.info("node let in", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter)
         return {"grant": base64.b64encode(grant).decode()}
@@ -107,15 +107,15 @@ class JoinAdmission:
     async def _add_learner(self, candidate: JoinCandidate) -> None:
         """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
         members = self._log.members
-        require_admissible(members, candidate, self._log.peers())
-        self._membership.require_open()
-        await self._roster.note(
+        require_admissible(members, candidate, self._log.list_peers())
+        self._membership.require_no_restore()
+        await self._roster.store_record(
             candidate.node_id,
             NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),
         )
         if candidate.node_id in members:
             # The node may return with an empty disk, so its earlier acknowledgments must not count.
-            await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.peers()))
+            await self._membership.change(lambda now: _remove_predecessor(now, candidate, self._log.list_peers()))
             _log.info("member of this name removed, it comes back empty", node_id=candidate.node_id)
         await self._membership.change(lambda now: _add_candidate(now, candidate))
 

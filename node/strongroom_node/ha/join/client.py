@@ -59,12 +59,12 @@ class JoinClient:
         self._targets = tuple(targets)
         self._repeats = LogLimiter(time.monotonic)
 
-    async def invitation(self) -> JoinInvitation:
+    async def request_invitation(self) -> JoinInvitation:
         """Return an invitation from the first target that provides one. Raises JoinUnavailable."""
         reasons = []
         for target in self._targets:
             try:
-                addresses = await target.addresses()
+                addresses = await target.resolve_addresses()
             except OSError as error:
                 reasons.append(f"{target.discovery and 'auto_join'}: {error}")
                 continue
@@ -75,14 +75,14 @@ class JoinClient:
                     reasons.append(f"{address}: {_format_error(error)}")
         raise JoinUnavailable("; ".join(reasons) or "there is nobody to ask")
 
-    async def grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
+    async def request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         """Prove possession of the join key and return the grant. Raises JoinUnavailable."""
         try:
             return await self._request_grant(invitation, join_key)
         except JoinUnavailable as error:
             told = {"address": invitation.address, "reason": str(error)}
-            self._repeats.tell(_log.info, "invitation not kept, others are asked", **told)
-            return await self._request_grant(await self.invitation(), join_key)
+            self._repeats.log(_log.info, "invitation not kept, others are asked", **told)
+            return await self._request_grant(await self.request_invitation(), join_key)
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         candidate = self.candidate
@@ -113,7 +113,7 @@ class JoinClient:
 
         timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
         url = f"{address.rstrip('/')}/v1/{path}"
-        tls: Any = target.context() if address.startswith("https:") else False
+        tls: Any = target.create_tls_context() if address.startswith("https:") else False
         try:
             async with (
                 aiohttp.ClientSession(timeout=timeout) as session,

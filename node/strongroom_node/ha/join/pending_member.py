@@ -47,7 +47,7 @@ class PendingMember:
     async def enter(self, join_key: SecretBytes) -> None:
         """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
         try:
-            grant = await self._asking.grant(self._invitation, join_key)
+            grant = await self._asking.request_grant(self._invitation, join_key)
         except JoinUnavailable as error:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
         _log.info("let in", members=",".join(grant.members.addresses))
@@ -56,7 +56,7 @@ class PendingMember:
         try:
             async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._arrival:
                 while not await self._is_up_to_date():
-                    await store.log.until_applied(store.log.applied_index + 1, _PAUSE_SECONDS)
+                    await store.log.wait_until_applied(store.log.applied_index + 1, _PAUSE_SECONDS)
         except TimeoutError as error:
             await store.leave()
             raise Unavailable("let in, but the cluster's data did not arrive in time") from error

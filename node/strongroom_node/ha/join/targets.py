@@ -29,7 +29,7 @@ class JoinTarget:
     scheme: str = "https"
     port: int = API_PORT
 
-    def checked(self) -> "JoinTarget":
+    def validate(self) -> "JoinTarget":
         """Validate and return this target. Raises BadRequest."""
         if self.discovery:
             parse_discovery(self.discovery)
@@ -39,10 +39,10 @@ class JoinTarget:
             _require_url(self.api_address)
         if bool(self.client_certificate) != bool(len(self.client_key)):
             raise BadRequest("leader_client_cert and leader_client_key belong together")
-        self.context()
+        self.create_tls_context()
         return self
 
-    def context(self) -> ssl.SSLContext:
+    def create_tls_context(self) -> ssl.SSLContext:
         """Create the TLS context for the target's API, trusting the given CA or else the system's CAs.
 
         Raises BadRequest for unusable certificates.
@@ -60,7 +60,7 @@ class JoinTarget:
             raise BadRequest(f"the certificates for joining cannot be used: {error}") from error
         return context
 
-    async def addresses(self) -> list[str]:
+    async def resolve_addresses(self) -> list[str]:
         """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
         if not self.discovery:
             return [self.api_address]

@@ -55,7 +55,7 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
     storage_type: str = ""
     local_max_space: int = 0
 
-    def fault(self) -> str:
+    def find_error(self) -> str:
         """Return the validation error, or an empty string if the schedule is valid."""
         if self.storage_type != "local":
             return f'storage_type "{self.storage_type[:40]}" is not available in this version; there is "local"'
@@ -139,21 +139,21 @@ class AutoSnapshots:
 
     # Configuration and status
 
-    def names(self) -> list[str]:
+    def list_names(self) -> list[str]:
         """Return the names of all schedules."""
         return self._schedules.list_page("", limit=SCHEDULES_MAX)
 
-    def schedule(self, name: str) -> SnapshotSchedule | None:
+    def get_schedule(self, name: str) -> SnapshotSchedule | None:
         """Return the named schedule, or None if it does not exist."""
         return self._schedules.get_checked(name, _decode_schedule) if _NAME.fullmatch(name) else None
 
-    def outcome(self, name: str) -> ScheduleStatus:
+    def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
         written = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
         known = self._unwritten.get(name)
         return known if known is not None and known.tried > written.tried else written
 
-    def attempt(self, name: str) -> SnapshotAttempt | None:
+    def get_attempt(self, name: str) -> SnapshotAttempt | None:
         """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
         return self._attempts.get(name)
 
@@ -166,10 +166,10 @@ class AutoSnapshots:
             if known is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
             schedule = replace(known or SnapshotSchedule(), **changes)
-            if fault := schedule.fault():
+            if fault := schedule.find_error():
                 raise BadRequest(fault)
             try:
-                self._folders.place(schedule.path_prefix)
+                self._folders.resolve(schedule.path_prefix)
             except DirectoryNotAllowed as error:
                 raise BadRequest(str(error)) from error
             tx.put(name, msgpack.encode(schedule))
@@ -195,11 +195,11 @@ class AutoSnapshots:
             self._changed.clear()
             now = self._now()
             due = sorted(
-                (compute_next_start(schedule, self.outcome(name), now), name)
+                (compute_next_start(schedule, self.get_status(name), now), name)
                 for name, schedule in self._iter_schedules()
             )
             if due and due[0][0] <= now:
-                await self.take(due[0][1])
+                await self.take_snapshot(due[0][1])
                 continue
             pause = min(due[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if due else POLL_INTERVAL_SECONDS_MAX
             with contextlib.suppress(TimeoutError):
@@ -211,14 +211,14 @@ class AutoSnapshots:
         self._worker.close()
 
     def _iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
-        for name in self.names():
-            schedule = self.schedule(name)
+        for name in self.list_names():
+            schedule = self.get_schedule(name)
             if schedule is not None:
                 yield name, schedule
 
-    async def take(self, name: str) -> None:
+    async def take_snapshot(self, name: str) -> None:
         """Save a schedule's snapshot now and record the outcome."""
-        schedule, before = self.schedule(name), self.outcome(name)
+        schedule, before = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
         started, clock = self._now(), time.monotonic()
@@ -255,14 +255,16 @@ class AutoSnapshots:
 
     async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
-        with await self._worker.run(SnapshotDirectory, self._folders.place(schedule.path_prefix)) as folder:
-            for left in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)):
+        with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
+            for left in await self._worker.run(
+                folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
+            ):
                 await self._worker.run(folder.delete, left.name)  # left by an interrupted save
             before = sum(
                 stored.size
-                for stored in await self._worker.run(folder.stored, _build_name_pattern(name, schedule, SUFFIX))
+                for stored in await self._worker.run(folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX))
             )
-            pieces = self._snapshots.pieces()
+            pieces = self._snapshots.open_stream()
             try:
                 first = await anext(pieces)
                 stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
@@ -297,9 +299,9 @@ class AutoSnapshots:
         """Delete the oldest snapshots in excess of `retain`."""
         clock = time.monotonic()
         try:
-            with await self._worker.run(SnapshotDirectory, self._folders.place(schedule.path_prefix)) as folder:
+            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
                 stored: list[SnapshotFile] = await self._worker.run(
-                    folder.stored, _build_name_pattern(name, schedule, SUFFIX)
+                    folder.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
                 kept = stored[-schedule.retain :]
                 for old in stored[: -schedule.retain]:

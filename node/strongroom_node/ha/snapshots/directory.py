@@ -52,7 +52,7 @@ class AllowedDirectories:
         self._storage = storage.absolute()
         self._roots = tuple(Path(os.path.normpath(folder)) for folder in configured if os.path.isabs(folder))  # noqa: PTH117
 
-    def place(self, prefix: str) -> ConfinedPath:
+    def resolve(self, prefix: str) -> ConfinedPath:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
         given = PurePosixPath(prefix)
         if not prefix or "\x00" in prefix or ".." in given.parts or not prefix.isprintable():
@@ -137,7 +137,7 @@ class SnapshotDirectory:
         except FileNotFoundError:
             return
 
-    def stored(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
+    def list_snapshots(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
         """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
         found = []
         for name in sorted(os.listdir(self._handle)):  # noqa: PTH208  -- pathlib does not support descriptors

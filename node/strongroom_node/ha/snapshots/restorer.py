@@ -54,7 +54,7 @@ class RestoreTarget(Protocol):
         """
         ...
 
-    def end(self, reason: str) -> None:
+    def abort(self, reason: str) -> None:
         """Abort the restore if that is still possible."""
         ...
 
@@ -72,9 +72,9 @@ class RaftRestoreTarget:
         self._store.stages.adopt(draft, stage)
         return await self._store.log.restore(stage)
 
-    def end(self, reason: str) -> None:
+    def abort(self, reason: str) -> None:
         """Abort the restore unless it is already in the log."""
-        self._store.log.core.restoration.end(reason)
+        self._store.log.core.restoration.abort(reason)
 
 
 class FreezableMembership(Protocol):
@@ -135,7 +135,7 @@ class SnapshotRestorer:
     async def stop(self) -> None:
         """Abort a restore in progress if that is still possible, and wait for it to finish."""
         self._is_stopping = True
-        self._target.end("the node stops")
+        self._target.abort("the node stops")
         if self._running is not None:
             await asyncio.wait([self._running])
         self._is_stopping = False

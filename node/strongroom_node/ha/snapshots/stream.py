@@ -43,12 +43,12 @@ class SnapshotStreamer:
         self._executor = ThreadPoolExecutor(SAVES_MAX, thread_name_prefix="snapshot")
         self._open: set[ArchiveStream] = set()
 
-    def pieces(self) -> "ArchiveStream":
+    def open_stream(self) -> "ArchiveStream":
         """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
-        self.require_room()
+        self.require_capacity()
         return ArchiveStream(self)
 
-    def require_room(self) -> None:
+    def require_capacity(self) -> None:
         """Raise Unavailable if too many snapshots are in progress."""
         if len(self._open) >= SAVES_MAX:
             raise Unavailable(f"{SAVES_MAX} snapshots are being saved already; try again later")
@@ -63,9 +63,9 @@ class SnapshotStreamer:
         self.stop()
         self._executor.shutdown(wait=True)
 
-    def begin(self, pieces: "ArchiveStream") -> "ArchiveInProgress":
+    def start_archive(self, pieces: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
-        self.require_room()
+        self.require_capacity()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
         seal, term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
         facts = ArchiveOrigin(
@@ -77,13 +77,13 @@ class SnapshotStreamer:
             origin.seal,
             term,
         )
-        moment, index, at = self._store.moment()
+        moment, index, at = self._store.open_read_view()
         archive = ArchiveWriter(moment, (index, at), self._store.log.members, facts, seal)
         self._open.add(pieces)
         _log.info("snapshot begun", index=index)
-        return ArchiveInProgress(moment, index, archive, archive.pieces(), self._executor)
+        return ArchiveInProgress(moment, index, archive, archive.iter_chunks(), self._executor)
 
-    def ended(self, pieces: "ArchiveStream") -> None:
+    def unregister_archive(self, pieces: "ArchiveStream") -> None:
         """Unregister an archive that is complete or aborted."""
         self._open.discard(pieces)
 
@@ -126,7 +126,7 @@ class ArchiveStream:
     async def __anext__(self) -> bytes:
         """Return the next chunk. Raises Unavailable if the snapshot was aborted."""
         if self._making is None and not self._is_over:
-            self._making = self._owner.begin(self)
+            self._making = self._owner.start_archive(self)
         making = self._making
         if making is None or self._is_over:
             raise Unavailable("the snapshot was broken off")
@@ -152,4 +152,4 @@ class ArchiveStream:
         self._is_over = True
         if self._making is not None:
             self._making.moment.close()
-        self._owner.ended(self)
+        self._owner.unregister_archive(self)

@@ -35,7 +35,7 @@ class KMSCredentialProvider:
         self._now = now
         self._taken: _AssumedRole | None = None
 
-    async def arguments(self, connection: dict[str, Any]) -> dict[str, str]:
+    async def get_client_arguments(self, connection: dict[str, Any]) -> dict[str, str]:
         """Return the credential arguments for `create_client`; empty to use the SDK's default credential chain.
 
         `connection` holds the other client arguments. Raises SealRefused, and propagates AWS and SDK errors.

@@ -80,7 +80,7 @@ class AWSKeyService:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._region()
                 connection = {"region_name": region, "config": AioConfig(**_ATTEMPT)}
-                signing = await self._credentials.arguments(connection)
+                signing = await self._credentials.get_client_arguments(connection)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
                 async with self._session.create_client("kms", **connection, **signing, **endpoint) as client:
                     call = {"Encrypt": client.encrypt, "Decrypt": client.decrypt, "DescribeKey": client.describe_key}

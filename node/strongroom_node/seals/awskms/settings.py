@@ -35,24 +35,24 @@ class AWSKMSSettings:
 def read_settings(stanza: SealStanza) -> AWSKMSSettings:
     """Parse the stanza. Raises SealConfigInvalid for invalid settings."""
     settings = AWSKMSSettings(
-        key_id=stanza.required("kms_key_id"),
-        region=stanza.text("region"),
-        endpoint=stanza.text("endpoint"),
-        access_key=stanza.text("access_key"),
-        secret_key=stanza.text("secret_key"),
-        session_token=stanza.text("session_token"),
-        credentials_file=stanza.text("shared_creds_filename"),
-        profile=stanza.text("shared_creds_profile"),
-        role_arn=stanza.text("role_arn"),
-        role_session_name=stanza.text("role_session_name", ROLE_SESSION_NAME_DEFAULT),
-        web_identity_token_file=stanza.text("web_identity_token_file"),
+        key_id=stanza.require_string("kms_key_id"),
+        region=stanza.get_string("region"),
+        endpoint=stanza.get_string("endpoint"),
+        access_key=stanza.get_string("access_key"),
+        secret_key=stanza.get_string("secret_key"),
+        session_token=stanza.get_string("session_token"),
+        credentials_file=stanza.get_string("shared_creds_filename"),
+        profile=stanza.get_string("shared_creds_profile"),
+        role_arn=stanza.get_string("role_arn"),
+        role_session_name=stanza.get_string("role_session_name", ROLE_SESSION_NAME_DEFAULT),
+        web_identity_token_file=stanza.get_string("web_identity_token_file"),
     )
     if bool(settings.access_key) != bool(settings.secret_key):
-        raise stanza.invalid("access_key and secret_key belong together")
+        raise stanza.build_error("access_key and secret_key belong together")
     if settings.session_token and not settings.access_key:
-        raise stanza.invalid("session_token belongs to an access_key")
+        raise stanza.build_error("session_token belongs to an access_key")
     if settings.web_identity_token_file and not settings.role_arn:
-        raise stanza.invalid("web_identity_token_file needs a role_arn")
+        raise stanza.build_error("web_identity_token_file needs a role_arn")
     if settings.endpoint:
         _check_endpoint(stanza, settings.endpoint)
     return settings
@@ -83,4 +83,4 @@ def _check_endpoint(stanza: SealStanza, endpoint: str) -> None:
     except ValueError:
         parts = urlsplit("")
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise stanza.invalid("endpoint must be a URL that begins with https:// or http://")
+        raise stanza.build_error("endpoint must be a URL that begins with https:// or http://")

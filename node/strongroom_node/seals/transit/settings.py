@@ -34,49 +34,49 @@ class TransitSettings:
 def read_settings(stanza: SealStanza) -> TransitSettings:
     """Parse the stanza and load its TLS files, which are never reloaded. Raises SealConfigInvalid."""
     address = _parse_address(stanza)
-    mount_path = stanza.required("mount_path").strip("/")
+    mount_path = stanza.require_string("mount_path").strip("/")
     if not mount_path or ".." in mount_path.split("/"):
-        raise stanza.invalid("mount_path is not the path of a mount")
-    token, namespace = stanza.text("token"), stanza.text("namespace").strip("/")
+        raise stanza.build_error("mount_path is not the path of a mount")
+    token, namespace = stanza.get_string("token"), stanza.get_string("namespace").strip("/")
     for name, value in (("token", token), ("namespace", namespace)):
         if not value.isascii() or not value.isprintable():  # both are sent as HTTP headers
-            raise stanza.invalid(f"{name} has characters that it cannot have")
+            raise stanza.build_error(f"{name} has characters that it cannot have")
     return TransitSettings(
         address=address,
         mount_path=mount_path,
-        key_name=stanza.required("key_name"),
+        key_name=stanza.require_string("key_name"),
         token=token,
         namespace=namespace,
-        key_id_prefix=stanza.text("key_id_prefix"),
-        is_renewed=not stanza.flag("disable_renewal"),
+        key_id_prefix=stanza.get_string("key_id_prefix"),
+        is_renewed=not stanza.get_boolean("disable_renewal"),
         tls=_build_tls_context(stanza) if address.startswith("https:") else None,
-        tls_server_name=stanza.text("tls_server_name"),
+        tls_server_name=stanza.get_string("tls_server_name"),
     )
 
 
 def _parse_address(stanza: SealStanza) -> str:
-    address = stanza.required("address").rstrip("/")
+    address = stanza.require_string("address").rstrip("/")
     try:
         parts = urlsplit(address)
         is_whole = bool(parts.hostname) and (parts.port is None or parts.port > 0)
     except ValueError:
-        raise stanza.invalid("address is not a URL") from None
+        raise stanza.build_error("address is not a URL") from None
     if parts.scheme not in ("http", "https") or not is_whole:
-        raise stanza.invalid("address must be a URL that begins with https:// or http://")
+        raise stanza.build_error("address must be a URL that begins with https:// or http://")
     if parts.username is not None or parts.query or parts.fragment:
-        raise stanza.invalid("address must be a scheme, a host and a port")
+        raise stanza.build_error("address must be a scheme, a host and a port")
     return f"{parts.scheme}://{parts.netloc}{parts.path}"
 
 
 def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
     """Build a context for TLS 1.2 or later. A configured CA replaces the system's CAs."""
-    ca_file, certificate, key = (stanza.text(name) for name in _TLS_FILES)
+    ca_file, certificate, key = (stanza.get_string(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
-        raise stanza.invalid("tls_client_cert and tls_client_key belong together")
+        raise stanza.build_error("tls_client_cert and tls_client_key belong together")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        if stanza.flag("tls_skip_verify"):
+        if stanza.get_boolean("tls_skip_verify"):
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         elif ca_file:
@@ -86,7 +86,7 @@ def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
         if certificate:
             load_certificate_files(context, certificate, key)
     except OSError as error:  # includes ssl.SSLError
-        raise stanza.invalid(f"cannot read a TLS file: {error.strerror or 'not PEM'}") from None
+        raise stanza.build_error(f"cannot read a TLS file: {error.strerror or 'not PEM'}") from None
     except ValueError as error:
-        raise stanza.invalid(f"tls_client_key: {error}") from None
+        raise stanza.build_error(f"tls_client_key: {error}") from None
     return context

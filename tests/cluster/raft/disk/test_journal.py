@@ -20,8 +20,8 @@ def opened(folder: Path, base: tuple[int, int] = (0, 0)) -> RaftJournal:
 
 
 def sync(journal: RaftJournal) -> None:
-    journal.write(journal.take())
-    journal.written()
+    journal.write(journal.take_unwritten())
+    journal.mark_written()
 
 
 def content(journal: RaftJournal) -> list[tuple[int, int, bytes]]:
@@ -65,11 +65,11 @@ def test_truncation_while_a_sync_is_running(tmp_path: Path) -> None:
     journal = opened(tmp_path)
     for index in range(1, 6):
         journal.add(b"\x00old", index, 1)
-    work = journal.take()
+    work = journal.take_unwritten()
     journal.write(work)
     journal.deleteEntriesFrom(3)
     journal.add(b"\x00new", 3, 2)
-    journal.written()
+    journal.mark_written()
     assert journal.durable_index == 2
     sync(journal)
     assert journal.durable_index == 3
@@ -99,13 +99,13 @@ def test_the_newest_configuration_follows_the_log(tmp_path: Path) -> None:
     first, second = Members({"a": "h:1"}), Members({"a": "h:1", "b": "h:2"})
     journal.add(b"\x02" + encode_members(first), 1, 0)
     journal.add(b"\x02" + encode_members(second), 2, 1)
-    assert journal.newest_members == (2, encode_members(second))
+    assert journal.latest_members == (2, encode_members(second))
     sync(journal)
     journal._destroy()
     again = opened(tmp_path)
-    assert again.newest_members == (2, encode_members(second))
+    assert again.latest_members == (2, encode_members(second))
     again.deleteEntriesFrom(2)
-    assert again.newest_members == (1, encode_members(first))
+    assert again.latest_members == (1, encode_members(first))
 
 
 def test_memory_is_trimmed_and_a_snapshot_begins_the_log_anew(tmp_path: Path) -> None:
@@ -249,15 +249,15 @@ def test_a_truncation_on_a_full_disk(space: int, tears: bool, is_meanwhile: bool
     storage.space = space
     for index in range(4, 7):
         journal.add(b"\x00", index, 1)
-    work = journal.take()
+    work = journal.take_unwritten()
     journal.write(work)
     if not is_meanwhile:
-        journal.written()
+        journal.mark_written()
     journal.deleteEntriesFrom(3)  # position 3 is index 3
     for index in range(3, 6):
         journal.add(b"\x00", index, 2)
     if is_meanwhile:
-        journal.written()
+        journal.mark_written()
     assert journal.durable_index <= 2
     for more in (1, 1, 9):
         sync(journal)
@@ -275,12 +275,12 @@ def test_what_was_never_written_can_be_forgotten() -> None:
         journal.add(b"\x00", index, 1)
     sync(journal)
     journal.setRaftCommitIndex(5)
-    journal.forget_unwritten()
+    journal.discard_unwritten()
     assert (journal.last_index, journal.durable_index) == (5, 3)
     storage.space = 9
     sync(journal)
     assert (journal.durable_index, len(storage.kept), journal.is_full) == (5, 5, False)
-    journal.forget_unwritten()
+    journal.discard_unwritten()
     assert journal.last_index == 5
 
 

@@ -22,7 +22,7 @@ COMMAND = msgpack.packb(("r", 1))
 
 
 def leader(world: World) -> SimNode | None:
-    settled = [node for node in world.nodes.values() if node.core and node.core.raft.is_settled]
+    settled = [node for node in world.nodes.values() if node.core and node.core.raft.is_established_leader]
     return max(settled, key=lambda node: node.core.raft.term, default=None)
 
 
@@ -52,7 +52,9 @@ def readable(world: World) -> list[str]:
     found: list[str] = []
     for node in world.nodes.values():
         if node.core is not None:
-            node.core.read(lambda index, name=node.name: found.append(name) if index is not None else None)
+            node.core.request_read_index(
+                lambda index, name=node.name: found.append(name) if index is not None else None
+            )
     world.run_for(6)
     return sorted(found)
 
@@ -60,14 +62,14 @@ def readable(world: World) -> list[str]:
 def test_what_is_full_is_tried_again_in_time() -> None:
     space = DiskSpace()
     assert not space.is_full
-    assert space.note(DiskConsumer.JOURNAL, 10.0, is_full=True)
-    assert not space.note(DiskConsumer.JOURNAL, 10.5, is_full=True)
+    assert space.record_write_result(DiskConsumer.JOURNAL, 10.0, is_full=True)
+    assert not space.record_write_result(DiskConsumer.JOURNAL, 10.5, is_full=True)
     assert space.is_full
     assert not space.may_try(DiskConsumer.JOURNAL, 11.4)
     assert space.may_try(DiskConsumer.JOURNAL, 11.5)
     assert space.may_try(DiskConsumer.STORE, 11.4)
-    assert not space.note(DiskConsumer.STORE, 12.0, is_full=False)
-    assert space.note(DiskConsumer.JOURNAL, 12.0, is_full=False)
+    assert not space.record_write_result(DiskConsumer.STORE, 12.0, is_full=False)
+    assert space.record_write_result(DiskConsumer.JOURNAL, 12.0, is_full=False)
     assert not space.is_full
 
 
@@ -77,25 +79,25 @@ PLENTY, LOW, NONE = DiskStatus
 def test_the_reserve() -> None:
     space = DiskSpace(reserve_bytes=100 << 20)
     assert space.room is PLENTY
-    assert not space.note_free(100 << 20)
-    assert space.note_free(99 << 20)
+    assert not space.record_free_space(100 << 20)
+    assert space.record_free_space(99 << 20)
     assert space.room is LOW
     assert not space.is_full
-    assert not space.note_free(110 << 20)  # as much as a segment comes and goes
-    space.note(DiskConsumer.STORE, 1.0, is_full=True)
+    assert not space.record_free_space(110 << 20)  # as much as a segment comes and goes
+    space.record_write_result(DiskConsumer.STORE, 1.0, is_full=True)
     assert space.room is NONE
-    space.note(DiskConsumer.STORE, 1.0, is_full=False)
+    space.record_write_result(DiskConsumer.STORE, 1.0, is_full=False)
     assert space.room is LOW
-    assert space.note_free(120 << 20)
+    assert space.record_free_space(120 << 20)
     assert space.room is PLENTY
-    assert [DiskStatus.of(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
+    assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
 
 
 def test_a_small_disk_has_a_small_reserve() -> None:
     """On 160 MB, the size of a small volume, writes begin again; a large disk keeps what it had."""
     small = DiskSpace(compute_reserve(160 << 20))
-    assert small.note_free(31 << 20)
-    assert small.note_free(40 << 20)
+    assert small.record_free_space(31 << 20)
+    assert small.record_free_space(40 << 20)
     assert small.room is PLENTY
     assert compute_reserve(1 << 40) == 64 << 20
     assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
@@ -103,7 +105,7 @@ def test_a_small_disk_has_a_small_reserve() -> None:
 
 def test_the_refusal_says_how_much_must_be_free_and_where() -> None:
     space = DiskSpace(compute_reserve(160 << 20))
-    space.note_free(5 << 20)
+    space.record_free_space(5 << 20)
     assert describe_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, 5 MiB are"
     told = describe_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
     assert told == "with 80 MiB free on n2 and n3 they go on"
@@ -197,7 +199,7 @@ def test_a_leader_that_nobody_can_replace_stays_for_the_reads() -> None:
     assert leader(world) is first
     assert first.core.lacks_space
     assert readable(world) == sorted(world.nodes)
-    first.core.give_up(next(iter(first.core.entries.pending)))  # as a client that waited too long
+    first.core.abandon_proposal(next(iter(first.core.entries.pending)))  # as a client that waited too long
     assert leader(world) is first
     assert readable(world) == sorted(world.nodes)
     for node in world.nodes.values():
@@ -219,7 +221,7 @@ def test_nothing_follows_what_was_given_up_before_it_is_decided() -> None:
     write(only)
     world.run_for(0.1)
     index = only.core.journal.last_index
-    only.core.give_up(index)
+    only.core.abandon_proposal(index)
     only.full.clear()
     while only.core.raft.applied_index < index:
         with pytest.raises(ProposalDiskFull):
@@ -238,11 +240,11 @@ def test_when_too_many_followers_are_full_the_leader_says_so_and_stays() -> None
     assert not fates
     with pytest.raises(ProposalDiskFull, match="too many nodes"):
         write(first)
-    first.core.give_up(first.core.journal.last_index)
+    first.core.abandon_proposal(first.core.journal.last_index)
     assert leader(world) is first
     assert first.name in readable(world)
     with pytest.raises(ProposalRejected, match="has space"):
-        first.core.transfer()
+        first.core.start_leadership_transfer()
     others(world, first)[0].full.clear()
     world.run_for(2)
     kept = write(first)
@@ -281,13 +283,13 @@ def test_a_full_follower_takes_no_leadership() -> None:
     write(first)
     world.run_for(0.2)
     with pytest.raises(ProposalRejected, match="has space"):
-        first.core.transfer(full.name)
+        first.core.start_leadership_transfer(full.name)
     full.core.receive(first.name, messages.TimeoutNow(first.core.raft.term))
     world.run_for(0.3)
     assert leader(world) is first
     first.crash(is_power_cut=False)
     assert world.run_for(5, lambda: other.core.raft.is_leader)  # though nothing can be committed by these two
-    assert not other.core.raft.is_settled
+    assert not other.core.raft.is_established_leader
     full.full.clear()
     assert elected(world) is other
 
@@ -297,7 +299,7 @@ def test_a_leader_that_cannot_write_its_first_entry_leaves() -> None:
     first = elected(world)
     second, third = others(world, first)
     fill(second)
-    first.core.transfer(second.name)
+    first.core.start_leadership_transfer(second.name)
     assert world.run_for(2, lambda: leader(world) is third or leader(world) is first)
     assert not second.core.raft.is_leader
     assert second.core.space.is_full

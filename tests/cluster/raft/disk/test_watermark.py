@@ -32,8 +32,8 @@ def written(world, core, count: int) -> list[int]:
 
 def answers(world, core) -> bool:
     answered: list[int | None] = []
-    core.read(answered.append)
-    core.ask()
+    core.request_read_index(answered.append)
+    core.send_read_requests()
     world.run_for(0.3)
     return bool(answered) and answered[0] is not None
 
@@ -58,7 +58,7 @@ def test_a_standby_gets_back_what_its_disk_lost_from_the_same_leader(count: int,
     world.run_for(0.2)
     assert victim.core.journal.end == first.journal.end
     assert answers(world, victim.core)
-    assert first.raft.is_settled
+    assert first.raft.is_established_leader
     world.check()
 
 
@@ -92,11 +92,12 @@ def test_what_a_standby_lost_does_not_count_for_a_majority_until_it_has_it_again
     victim.start()
     seen = []
     assert world.run_for(
-        1, lambda: seen.append(first.raft.durable_at(victim.name)) or not victim.core.journal.acknowledged.is_missing
+        1,
+        lambda: seen.append(first.raft.get_match_index(victim.name)) or not victim.core.journal.acknowledged.is_missing,
     )
     assert (
         first.configuration.progress[victim.name].acked
-        == first.raft.durable_at(victim.name)
+        == first.raft.get_match_index(victim.name)
         == first.journal.last_index
         > had
     )
@@ -144,8 +145,8 @@ def opened(folder: Path) -> RaftJournal:
 
 
 def sync(journal: RaftJournal) -> None:
-    journal.write(journal.take())
-    journal.written()
+    journal.write(journal.take_unwritten())
+    journal.mark_written()
 
 
 def test_the_mark_follows_the_journal(tmp_path: Path) -> None:
@@ -173,7 +174,7 @@ def test_a_truncation_that_is_interrupted_leaves_no_mark_without_its_entry(tmp_p
     sync(journal)
     journal.deleteEntriesFrom(6)
     journal.add(b"\x00y", 6, 2)
-    work = journal.take()
+    work = journal.take_unwritten()
     journal.write(work._replace(steps=work.steps[:1]))
     journal.close()
     assert not opened(tmp_path).acknowledged.is_missing

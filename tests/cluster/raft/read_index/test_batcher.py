@@ -15,10 +15,10 @@ class FakeCore:
         self.answers: list[Any] = []
         self.asked = 0
 
-    def read(self, answer: Any) -> None:
+    def request_read_index(self, answer: Any) -> None:
         self.answers.append(answer)
 
-    def ask(self) -> None:
+    def send_read_requests(self) -> None:
         self.asked += 1
 
 
@@ -29,9 +29,9 @@ def made() -> tuple[ReadIndexBatcher, FakeCore, RaftStats]:
 
 async def test_all_of_one_pass_of_the_loop_share_a_question() -> None:
     questions, core, stats = made()
-    early = [questions.ask() for _ in range(3)]
+    early = [questions.request_read_index() for _ in range(3)]
     await asyncio.sleep(0)
-    late = questions.ask()
+    late = questions.request_read_index()
     await asyncio.sleep(0)
     assert (core.asked, len(core.answers)) == (2, 2)
     core.answers[0](7)
@@ -44,11 +44,11 @@ async def test_all_of_one_pass_of_the_loop_share_a_question() -> None:
 
 async def test_a_question_that_a_stopped_node_did_not_ask_is_nobodys_later() -> None:
     questions, core, _ = made()
-    lost = questions.ask()
-    questions.end()
+    lost = questions.request_read_index()
+    questions.cancel_pending()
     await asyncio.sleep(0)
     assert core.asked == 0
-    again = questions.ask()
+    again = questions.request_read_index()
     core.answers[0](None)
     core.answers[1](9)
     await asyncio.sleep(0)

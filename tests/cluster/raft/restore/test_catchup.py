@@ -106,13 +106,13 @@ class Node:
     def send(self, _peer: str, message: wire.Message) -> None:
         self.sent.append(message)
 
-    def take_entries(self, _leader: str, _term: int) -> None:
+    def handle_append_entries(self, _leader: str, _term: int) -> None:
         pass
 
-    def learn_commit(self, index: int) -> None:
+    def advance_commit_index(self, index: int) -> None:
         self.commit_index = index
 
-    def installed(self, index: int, _term: int) -> None:
+    def on_snapshot_installed(self, index: int, _term: int) -> None:
         self.installed_at.append(index)
         self.commit_index = self.durable_index = index
 
@@ -169,12 +169,12 @@ def test_an_installation_waits_for_the_journal(parts) -> None:
     catchup.on_part("n2", part(0, index=60))  # the leader has begun anew; this one is not thrown away for that
     assert [type(message) for message in node.sent] == [wire.SnapshotAck] * 3
     assert len(machine.writers) == 1
-    catchup.resume()
+    catchup.install_if_ready()
     assert writer.events == []
     node.is_writing = False
     node.term = 4  # a snapshot is of what is committed, whoever leads
-    catchup.resume()
-    catchup.resume()
+    catchup.install_if_ready()
+    catchup.install_if_ready()
     assert writer.events == ["install", "clear"]
     assert node.installed_at == [50]
     assert node.failure is None
@@ -193,8 +193,8 @@ def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
     node, machine, catchup = parts
     catchup.on_part("n2", part(0, is_last=True))
     writer = machine.writers[0]
-    catchup.end()
-    catchup.end()
+    catchup.discard_incoming()
+    catchup.discard_incoming()
     writer.store_one()
     writer.done(None)
     assert writer.events == ["close"]
@@ -202,9 +202,9 @@ def test_a_node_that_stops_taking_part_installs_nothing(parts) -> None:
     catchup.on_part("n2", part(0, is_last=True))
     node.is_writing = True
     machine.writers[1].done(None)
-    catchup.end()
+    catchup.discard_incoming()
     node.is_writing = False
-    catchup.resume()
+    catchup.install_if_ready()
     assert machine.writers[1].events == ["close"]
 
 
@@ -263,7 +263,7 @@ def test_a_long_transfer_says_how_far_it_is(parts, clock) -> None:
         for number in range(1, 22):
             clock[0] += PROGRESS_INTERVAL_SECONDS / 4
             catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_PART_BYTES, 1))
-        catchup.caught_up("n2", progress)
+        catchup.on_caught_up("n2", progress)
     events = [entry["event"] for entry in logs]
     assert events == ["snapshot begun", *["snapshot being sent"] * 5, "snapshot sent"]
     assert logs[-1]["bytes"] == 21 * SNAPSHOT_PART_BYTES

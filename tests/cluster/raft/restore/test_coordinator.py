@@ -20,7 +20,11 @@ ARCHIVE = {"r0": 1000, "r1": 1001}
 
 def leader(world: World, among: list[str] | None = None):
     names = among or list(world.nodes)
-    settled = [world.nodes[name] for name in names if world.nodes[name].core and world.nodes[name].core.raft.is_settled]
+    settled = [
+        world.nodes[name]
+        for name in names
+        if world.nodes[name].core and world.nodes[name].core.raft.is_established_leader
+    ]
     return max(settled, key=lambda node: node.core.raft.term, default=None)
 
 
@@ -72,7 +76,7 @@ def test_a_restore_replaces_everything_everywhere_at_one_index(nodes: int) -> No
         assert registers(node) == ARCHIVE
         assert {index for _, index in node.machine.registers.values()} == {asked.index}
         assert not node.disk.stages
-        assert not node.core.restoration.is_under_way
+        assert not node.core.restoration.is_in_progress
     assert write(first, 7) == []
     world.run_for(0.2)
     assert all(registers(node) == {**ARCHIVE, "r0": 7} for node in world.nodes.values())
@@ -256,7 +260,7 @@ def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPa
     follower = next(node for node in world.nodes.values() if node is not first)
     while STAGE not in follower.disk.stages:
         world.run_for(0.0002)
-    first.core.restoration.end("an operator changed her mind")
+    first.core.restoration.abort("an operator changed her mind")
     assert asked.reason == "an operator changed her mind" or asked.index
     if not asked.index:
         world.run_for(0.1)
@@ -310,8 +314,8 @@ def is_violated(seeds: int) -> bool:
 
 
 def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RestoreCoordinator, "admit", lambda _self, _peer, message: message)
-    monkeypatch.setattr(RestoreCoordinator, "sendable", lambda _self, _peer, entries: entries)
+    monkeypatch.setattr(RestoreCoordinator, "truncate_unstaged", lambda _self, _peer, message: message)
+    monkeypatch.setattr(RestoreCoordinator, "filter_sendable", lambda _self, _peer, entries: entries)
     monkeypatch.setattr(RestoreCoordinator, "may_send", lambda *_arguments: True)
     assert is_violated(100)
 
@@ -320,5 +324,5 @@ def test_a_log_that_leads_through_a_restore_is_found(monkeypatch: pytest.MonkeyP
     def restored_at(self: RaftJournal, index: int) -> None:
         self.restores = [pair for pair in self.restores if pair[0] > index]
 
-    monkeypatch.setattr(RaftJournal, "restored_at", restored_at)
+    monkeypatch.setattr(RaftJournal, "evict_before_restore", restored_at)
     assert is_violated(100)

@@ -176,7 +176,7 @@ def test_a_damaged_rescue_refuses_to_start(tmp_path: Path) -> None:
 def test_members_keep_their_generation() -> None:
     members = Members({"a": "h:1"}, {}, 7)
     assert decode_members(encode_members(members)) == members
-    changed = members.with_learner("b", "h:2").with_voter("b").demoted("a").without("a").with_learner("b", "h:3")
+    changed = members.with_learner("b", "h:2").with_voter("b").with_demoted("a").without("a").with_learner("b", "h:3")
     assert changed == Members({"b": "h:3"}, {}, 7)
     assert encode_members(Members({"a": "h:1"})) == encode_members(Members({"a": "h:1"}, {}, 0))
     with pytest.raises(MembersInvalid):
@@ -190,7 +190,7 @@ def test_members_keep_their_generation() -> None:
 
 def leading(world: World, names: set[str]):
     cores = [world.nodes[name].core for name in names]
-    return next((core for core in cores if core is not None and core.raft.is_settled), None)
+    return next((core for core in cores if core is not None and core.raft.is_established_leader), None)
 
 
 def cut(world: World, *side: str) -> None:

@@ -31,8 +31,8 @@ def get(store, path):
 
 
 def archive(store, root=ROOT_KEY):
-    moment, index, term = store.moment()
-    data = b"".join(ArchiveWriter(moment, (index, term), store.log.members, FACTS, SumsSealer(root)).pieces())
+    moment, index, term = store.open_read_view()
+    data = b"".join(ArchiveWriter(moment, (index, term), store.log.members, FACTS, SumsSealer(root)).iter_chunks())
     moment.close()
     return data
 
@@ -60,7 +60,7 @@ def watched(store):
         if store.barrier.is_sealed:
             return
         try:
-            store.barrier.replaced()
+            store.barrier.on_store_replaced()
         except RootKeyInvalid:
             store.barrier.seal()
 
@@ -194,7 +194,9 @@ async def test_other_keys_close_every_barrier(cluster, until):
         get(store, "k")
         watched(store)
     for store in cluster.stores.values():
-        store.barrier.keys.inherit(leader.barrier.keys.successor(ROOT_KEY[::-1]))  # as the node has them do
+        store.barrier.keys.import_root_key(
+            leader.barrier.keys.export_root_key(ROOT_KEY[::-1])
+        )  # as the node has them do
     await leader.barrier.keyring.rekey(ROOT_KEY[::-1])
     for store in cluster.stores.values():
         await until(lambda store=store: store.applied_index == leader.applied_index)

@@ -42,7 +42,7 @@ class Node:
             for index in range(1, 11):
                 changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
                 self.machine.advance(index, 1, changes)
-            self.folder.mark(is_clean=False)
+            self.folder.write_marker(is_clean=False)
         self.stages = FileStagedStates(self.folder, self.backend)
 
     def install(self) -> None:
@@ -63,7 +63,7 @@ def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
 
 
 def content(backend: LMDBBackend) -> dict[bytes, bytes]:
-    moment = backend.moment()
+    moment = backend.open_read_view()
     found = dict(moment.items())
     moment.close()
     return found
@@ -150,7 +150,7 @@ def test_a_crash_at_any_step_leaves_one_store_or_the_other(
         elif step == "rename":
             patch.setattr(Path, "rename", crash)
         elif step == "adopt":
-            patch.setattr(LMDBBackend, "adopt", crash)
+            patch.setattr(LMDBBackend, "replace_with", crash)
         elif step == "unlink":
             patch.setattr(Path, "unlink", lambda path, **more: crash() if path.name == "restoring" else None)
         try:
@@ -205,7 +205,7 @@ def test_only_what_is_wanted_is_kept(tmp_path: Path) -> None:
     stage(node)
     stage(node, name=OTHER)
     reader = node.stages.open(OTHER)
-    node.stages.keep({STAGE})
+    node.stages.delete_except({STAGE})
     assert (node.stages.has(STAGE), node.stages.has(OTHER)) == (True, False)
     with pytest.raises(StoreCorrupt):
         reader.read(0, 100)
@@ -224,7 +224,7 @@ def test_several_readers_share_a_stage(tmp_path: Path) -> None:
     first.close()
     assert second.read(0, 1 << 30) == (whole, True)
     parser = SnapshotParser()
-    assert len(parser.take(whole)) == len(RECORDS) + 2
+    assert len(parser.feed(whole)) == len(RECORDS) + 2
     second.close()
     assert node.stages.open(STAGE).read(0, 10)[0] == whole[:10]
     node.install()

@@ -233,7 +233,7 @@ async def test_a_crash_at_any_moment_leaves_a_store_that_opens(move, tmp_path):
         crash()
         ticket = submit(operations)
         crash()
-        ticket.on_settled(crash)
+        ticket.add_done_callback(crash)
         return ticket
 
     submit, place.store.group.submit = place.store.group.submit, submitted

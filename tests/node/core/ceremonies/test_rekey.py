@@ -299,7 +299,7 @@ async def test_a_client_that_goes_away_does_not_leave_half_a_rekey(opened, monke
 
         async def later():
             await release.wait()
-            ticket.settle(await submit(operations))
+            ticket.resolve(await submit(operations))
 
         waiting.append(asyncio.ensure_future(later()))
         submitted.set()

@@ -29,7 +29,7 @@ class Invitation:
         assert len(join_key.reveal()) == 32
         if self.refusal is not None:
             raise self.refusal
-        self.node.store.backend.apply(list(self.member.store.backend.moment().items()))
+        self.node.store.backend.apply(list(self.member.store.backend.open_read_view().items()))
 
 
 def unsealing_of(harness):

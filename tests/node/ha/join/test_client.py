@@ -15,7 +15,7 @@ from strongroom_node.ha.join.targets import JoinTarget
 async def refusal(port: int, authority: trustme.CA) -> str:
     target = JoinTarget(f"https://localhost:{port}", ca_certificate=authority.cert_pem.bytes().decode())
     with pytest.raises(JoinUnavailable) as refused:
-        await JoinClient(JoinCandidate("two", "127.0.0.1:8201", False, 1), [target]).invitation()
+        await JoinClient(JoinCandidate("two", "127.0.0.1:8201", False, 1), [target]).request_invitation()
     return str(refused.value)
 
 

@@ -15,7 +15,7 @@ from strongroom_storage.crypto.secret import SecretBytes
     ["http://a:8200", "https://a", "https://10.0.0.1:1", "https://[::1]:8200", "http://a:8200/"],
 )
 def test_urls(address) -> None:
-    assert JoinTarget(address).checked().api_address == address
+    assert JoinTarget(address).validate().api_address == address
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ def test_urls(address) -> None:
 )
 def test_what_is_no_url(address) -> None:
     with pytest.raises(BadRequest):
-        JoinTarget(address).checked()
+        JoinTarget(address).validate()
 
 
 def test_discovery() -> None:
@@ -43,16 +43,18 @@ def test_discovery() -> None:
         with pytest.raises(BadRequest):
             parse_discovery(text)
     with pytest.raises(BadRequest, match="scheme"):
-        JoinTarget(discovery="provider=dns name=a", scheme="ftp").checked()
+        JoinTarget(discovery="provider=dns name=a", scheme="ftp").validate()
 
 
 async def test_addresses_of_a_name() -> None:
-    target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).checked()
-    assert "http://127.0.0.1:8205" in await target.addresses()
-    assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").addresses() == ["https://127.0.0.1:7"]
-    assert await JoinTarget("http://a:1").addresses() == ["http://a:1"]
+    target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).validate()
+    assert "http://127.0.0.1:8205" in await target.resolve_addresses()
+    assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
+        "https://127.0.0.1:7"
+    ]
+    assert await JoinTarget("http://a:1").resolve_addresses() == ["http://a:1"]
     with pytest.raises(OSError):
-        await JoinTarget(discovery="provider=dns name=no-such-host.invalid").addresses()
+        await JoinTarget(discovery="provider=dns name=no-such-host.invalid").resolve_addresses()
 
 
 def test_certificates() -> None:
@@ -62,8 +64,8 @@ def test_certificates() -> None:
     chain = b"".join(blob.bytes() for blob in issued.cert_chain_pems).decode()
     target = JoinTarget(
         "https://a", ca_certificate=authority.cert_pem.bytes().decode(), client_certificate=chain, client_key=key
-    ).checked()
-    assert target.context().cert_store_stats()["x509_ca"] == 1
+    ).validate()
+    assert target.create_tls_context().cert_store_stats()["x509_ca"] == 1
     assert "PRIVATE" not in repr(target)
     for broken in (
         JoinTarget("https://a", ca_certificate="nonsense"),
@@ -72,4 +74,4 @@ def test_certificates() -> None:
         JoinTarget("https://a", client_certificate=chain, client_key=SecretBytes(b"nonsense")),
     ):
         with pytest.raises(BadRequest):
-            broken.checked()
+            broken.validate()

@@ -66,7 +66,7 @@ async def test_it_runs_what_is_due_and_sleeps_until_the_next(node):
     running = asyncio.ensure_future(node.auto.run())
     await configured(node)
     async with asyncio.timeout(60):
-        while not (node.store.folder / "snapshots" / "daily").exists() or not node.auto.outcome("daily").ended:
+        while not (node.store.folder / "snapshots" / "daily").exists() or not node.auto.get_status("daily").ended:
             await asyncio.sleep(0.005)
     assert len(files(node)) == 1
     node.clock += 3599
@@ -87,7 +87,7 @@ async def test_a_duty_of_the_active_node_does_it(node):
     await configured(node)
     node.core.duties.start("snapshots", node.auto.run)
     async with asyncio.timeout(60):
-        while not node.auto.outcome("daily").ended:
+        while not node.auto.get_status("daily").ended:
             await asyncio.sleep(0.005)
     await node.core.duties.stop()
 
@@ -98,7 +98,7 @@ async def test_a_duty_of_the_active_node_does_it(node):
 async def test_a_file_can_be_restored(node):
     await node.put("k", "saved")
     await configured(node)
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     await node.put("k", "later")
     (name,) = files(node)
     path = node.store.folder / "snapshots" / "daily" / name
@@ -113,7 +113,7 @@ async def test_a_file_can_be_restored(node):
 async def test_only_so_many_are_kept_and_nothing_else_is_deleted(node):
     await configured(node, retain=2)
     await configured(node, "daily-2", retain=1)
-    await node.auto.take("daily-2")
+    await node.auto.take_snapshot("daily-2")
     folder = node.store.folder / "snapshots" / "daily"
     mine = ["vault-snapshot-daily-mine.snap", "vault-snapshot-daily-20260101T000000Z-1.snap.keep", "notes", "a.snap"]
     for name in mine:
@@ -122,7 +122,7 @@ async def test_only_so_many_are_kept_and_nothing_else_is_deleted(node):
     made = []
     for _ in range(4):
         node.clock += 3600
-        await node.auto.take("daily")
+        await node.auto.take_snapshot("daily")
         made.append((await status(node))["last_snapshot_url"].rpartition("/")[2])
     left = files(node)
     assert [name for name in left if name in made] == made[-2:]
@@ -134,7 +134,7 @@ async def test_only_so_many_are_kept_and_nothing_else_is_deleted(node):
 
 async def test_a_folder_of_the_configuration(node, tmp_path):
     await configured(node, path_prefix=f"{tmp_path}/backup/here")
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     assert len(files(node, "backup/here")) == 1
 
 
@@ -144,7 +144,7 @@ async def test_a_link_that_comes_later_is_not_followed(node, tmp_path):
     elsewhere.mkdir()
     (node.store.folder / "snapshots").mkdir()
     (node.store.folder / "snapshots" / "daily").symlink_to(elsewhere)
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     assert not list(elsewhere.iterdir())
     told = await status(node)
     assert told["consecutive_errors"] == 1
@@ -153,12 +153,12 @@ async def test_a_link_that_comes_later_is_not_followed(node, tmp_path):
 
 async def test_more_than_is_allowed_is_not_written(node):
     await configured(node)
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     (first,) = files(node)
     size = (node.store.folder / "snapshots" / "daily" / first).stat().st_size
     await configured(node, local_max_space=size + 100)
     node.clock += 3600
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     assert files(node) == [first]
     told = await status(node)
     assert "local_max_space" in told["last_snapshot_error"]
@@ -168,7 +168,7 @@ async def test_more_than_is_allowed_is_not_written(node):
 async def test_a_disk_that_is_nearly_full_is_left_alone(node, monkeypatch):
     await configured(node)
     monkeypatch.setattr(module, "SPARE_BYTES", 1 << 60)
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     assert files(node) == []
     assert "MiB" in (await status(node))["last_snapshot_error"]
     assert staging.SPARE_BYTES < 1 << 60
@@ -181,7 +181,7 @@ async def test_what_a_crash_left_is_cleared(node):
     left = folder / "vault-snapshot-daily-20260101T000000Z-7.snap.incomplete"
     left.write_text("half")
     (folder / "other.incomplete").write_text("x")
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     assert not left.exists()
     assert "other.incomplete" in files(node)
 
@@ -190,8 +190,8 @@ async def test_one_that_is_broken_off_leaves_nothing(node):
     await configured(node)
     for number in range(300):
         await node.ask("update", f"cubbyhole/{number}", value="x" * 400)
-    taking = asyncio.ensure_future(node.auto.take("daily"))
-    while node.auto.attempt("daily") is None:
+    taking = asyncio.ensure_future(node.auto.take_snapshot("daily"))
+    while node.auto.get_attempt("daily") is None:
         await asyncio.sleep(0)
     told = await status(node)
     assert told["snapshot_url"].endswith(".snap")
@@ -200,29 +200,29 @@ async def test_one_that_is_broken_off_leaves_nothing(node):
     with pytest.raises(asyncio.CancelledError):
         await taking
     assert files(node) == []
-    assert node.auto.attempt("daily") is None
+    assert node.auto.get_attempt("daily") is None
     assert not node.store.backend._moments
 
 
 async def test_failures_are_counted_and_a_success_ends_them(node, monkeypatch):
     await configured(node)
-    place = node.auto._folders.place
+    place = node.auto._folders.resolve
 
     def broken(_prefix):
         raise OSError("disk gone")
 
-    monkeypatch.setattr(node.auto._folders, "place", broken)
+    monkeypatch.setattr(node.auto._folders, "resolve", broken)
     for _ in range(2):
-        await node.auto.take("daily")
+        await node.auto.take_snapshot("daily")
     told = await status(node)
     assert (told["consecutive_errors"], told["last_snapshot_error"], told["last_snapshot_url"]) == (2, "disk gone", "")
-    monkeypatch.setattr(node.auto._folders, "place", place)
-    await node.auto.take("daily")
+    monkeypatch.setattr(node.auto._folders, "resolve", place)
+    await node.auto.take_snapshot("daily")
     told = await status(node)
     assert (told["consecutive_errors"], told["last_snapshot_error"]) == (0, "")
     assert told["last_snapshot_end"]
     metrics = node.core.parts.metrics
-    families = {family.name: family for family in metrics.families()}
+    families = {family.name: family for family in metrics.collect_families()}
     assert families["vault.autosnapshots.save.errors"].points[0].value == 2
     assert families["vault.autosnapshots.save.duration"].points[0].count == 1
     assert families["vault.autosnapshots.snapshot.size"].points[0].labels == (("snapshot_config_name", "daily"),)
@@ -236,10 +236,10 @@ async def test_the_time_of_the_last_one_is_shown_after_a_restart_too(node):
     register_raft_metrics(node.cluster, lambda: True, metrics)
 
     def shown():
-        families = {family.name: family for family in metrics.families()}
+        families = {family.name: family for family in metrics.collect_families()}
         return [point.value for point in families["vault.autosnapshots.last.success.time"].points]
 
-    await node.auto.take("daily")
+    await node.auto.take_snapshot("daily")
     saved = shown()
     node.auto.usage.clear()  # what a node that was started anew, or leads for the first time, does not know
     assert saved == shown() == [int(node.clock)]

@@ -90,7 +90,7 @@ async def test_it_is_of_the_moment_at_which_it_began(node):
 
 async def test_it_is_made_on_a_thread(node, monkeypatch):
     seen = set()
-    moment = type(node.store.backend.moment())
+    moment = type(node.store.backend.open_read_view())
     items = moment.items
 
     def watched(self):

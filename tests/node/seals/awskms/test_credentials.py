@@ -32,12 +32,12 @@ def credentials(given, now):
 async def test_a_role_is_taken_on_once_and_again_before_its_end(role):
     time = dt.datetime.now(dt.UTC).timestamp()
     taken = credentials(role, lambda: time)
-    first = await taken.arguments(CONNECTION)
+    first = await taken.get_client_arguments(CONNECTION)
     assert set(first) == {"aws_access_key_id", "aws_secret_access_key", "aws_session_token"}
     assert first["aws_access_key_id"] != role["access_key"]
-    assert await taken.arguments(CONNECTION) is first
+    assert await taken.get_client_arguments(CONNECTION) is first
     time = dt.datetime.now(dt.UTC).timestamp() + 3600 - 299  # the role ends an hour after it was given, or earlier
-    assert await taken.arguments(CONNECTION) != first
+    assert await taken.get_client_arguments(CONNECTION) != first
     assert first["aws_secret_access_key"] not in repr(taken)
     assert first["aws_secret_access_key"] not in repr(vars(taken))
 
@@ -61,10 +61,10 @@ async def test_a_web_identity_needs_no_keys(role, tmp_path):
 
 async def test_without_a_role_the_stanzas_keys_sign_or_the_sdk_decides(given):
     own = credentials({**given, "session_token": "t"}, None)
-    assert await own.arguments(CONNECTION) == {
+    assert await own.get_client_arguments(CONNECTION) == {
         "aws_access_key_id": given["access_key"],
         "aws_secret_access_key": given["secret_key"],
         "aws_session_token": "t",
     }
     without = {name: value for name, value in given.items() if name not in ("access_key", "secret_key")}
-    assert await credentials(without, None).arguments(CONNECTION) == {}
+    assert await credentials(without, None).get_client_arguments(CONNECTION) == {}
