@@ -6,7 +6,7 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="approle",
-    summary="Logs programs in with a role id and a secret id.",
+    summary="Authenticates applications with a role ID and a secret ID.",
     make=AppRoleEngine,
     paths=(*roles.PATHS, *role_fields.PATHS, *secret_ids.PATHS, *tidy.PATHS, *login.PATHS),
     is_auth=True,
@@ -15,5 +15,5 @@ ENGINE = EngineType(
     role_of_login=login.resolve_login_role,
     renew_login=login.renew,
     periodic=tidy.delete_obsolete_secret_ids,
-    help="A role id says who logs in, a secret id proves it; who gets the one need not have the other.",
+    help="The role ID identifies the role and the secret ID proves it. The two can be delivered separately.",
 )

@@ -82,7 +82,7 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
     token = request.auth
     role = None if token is None else engine.get_role(token.meta.get("role_name", ""))
     if token is None or role is None:
-        raise BadRequest("failed to renew entry: the role does not exist any more")
+        raise BadRequest("failed to renew entry: the role no longer exists")
     return Response(login=Renewal(token=role.token))
 
 
@@ -95,9 +95,9 @@ def resolve_login_alias(request: Request) -> str:
 PATHS = (
     Path(
         "login",
-        fields={"role_id": Text("What names the role."), "secret_id": Text("A secret id of the role.", secret=True)},
+        fields={"role_id": Text("Role ID of the role."), "secret_id": Text("A secret ID of the role.", secret=True)},
         update=login,
         unauthenticated=True,
-        help="Log in with a role id and a secret id.",
+        help="Log in with a role ID and a secret ID.",
     ),
 )

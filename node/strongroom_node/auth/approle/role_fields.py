@@ -45,7 +45,7 @@ def _declare_field_path(last: str, field: str, deprecated: str = "") -> Path:
         read=read,
         update=write,
         delete=delete,
-        help=f"Read, change or reset {field} of a role.",
+        help=f"Read, update or reset {field} of a role.",
     )
 
 
@@ -71,6 +71,6 @@ PATHS = (
         "role/{role_name}/local-secret-ids",
         fields=NAME_FIELD,
         read=read_local_secret_ids,
-        help="Read whether secret ids of a role stay in this cluster.",
+        help="Read whether a role's secret IDs are local to this cluster.",
     ),
 )

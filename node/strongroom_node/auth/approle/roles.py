@@ -16,12 +16,12 @@ from strongroom_storage.crypto.entropy import random_base62, random_bytes, rando
 _FOLDER_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
 
 NAME_FIELD: Final[dict[str, Field]] = {"role_name": Name("Name of the role; not case-sensitive.")}
-ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("What names the role in a login; random unless it is given.")}
+ROLE_ID_FIELD: Final[dict[str, Field]] = {"role_id": Text("Identifier of the role for logins; random by default.")}
 ROLE_FIELDS: Final[dict[str, Field]] = {
-    "bind_secret_id": Bool("Whether a login needs a secret id.", default=True),
-    "secret_id_bound_cidrs": StringList("Addresses or CIDR blocks from which a secret id may be used."),
-    "secret_id_num_uses": Int("How many logins a secret id is good for; 0 for any number.", common=True),
-    "secret_id_ttl": Duration("How long a secret id lives; 0 for ever.", common=True),
+    "bind_secret_id": Bool("Whether a login requires a secret ID.", default=True),
+    "secret_id_bound_cidrs": StringList("IP addresses or CIDR blocks from which a secret ID may be used."),
+    "secret_id_num_uses": Int("Number of logins allowed per secret ID; 0 for unlimited.", common=True),
+    "secret_id_ttl": Duration("TTL of a secret ID; 0 for no expiry.", common=True),
     **TOKEN_FIELDS,
     "bound_cidr_list": StringList("Use secret_id_bound_cidrs.", deprecated=True),
     "period": REPLACED_FIELDS["period"],
@@ -49,11 +49,11 @@ def apply_role_fields(role: Role, request: Request) -> Role:
         role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token)
     )
     if not 0 < len(role.role_id) <= ROLE_ID_CHARACTERS_MAX:
-        raise BadRequest(f"role_id has 1 to {ROLE_ID_CHARACTERS_MAX} characters")
+        raise BadRequest(f"role_id must have 1 to {ROLE_ID_CHARACTERS_MAX} characters")
     if role.secret_id_num_uses < 0:
         raise BadRequest("secret_id_num_uses cannot be negative")
     if not (role.bind_secret_id or role.secret_id_bound_cidrs or role.token.bound_cidrs):
-        raise BadRequest("at least one constraint should be enabled on the role: a secret id or bound addresses")
+        raise BadRequest("at least one constraint should be enabled on the role: a secret ID or bound CIDRs")
     return role
 
 
@@ -103,7 +103,9 @@ PATHS = (
             **NAME_FIELD,
             **ROLE_ID_FIELD,
             **ROLE_FIELDS,
-            "local_secret_ids": Bool("Keep secret ids in this cluster alone; fixed once the role exists."),
+            "local_secret_ids": Bool(
+                "Keep secret IDs local to this cluster. Can only be set when the role is created."
+            ),
         },
         describe=describe_role,
         decide=_create_or_update_role,
@@ -116,6 +118,6 @@ PATHS = (
         fields={**NAME_FIELD, **ROLE_ID_FIELD},
         read=read_role_id,
         update=write_role_id,
-        help="Read or set what names the role in a login.",
+        help="Read or set the role ID of a role.",
     ),
 )

@@ -41,7 +41,7 @@ async def register_custom(engine: AppRoleEngine, request: Request) -> Response |
     if not secret_id:
         raise BadRequest("missing secret_id")
     if len(secret_id) > SECRET_ID_CHARACTERS_MAX:
-        raise BadRequest(f"a secret_id has at most {SECRET_ID_CHARACTERS_MAX} characters")
+        raise BadRequest(f"secret_id must have at most {SECRET_ID_CHARACTERS_MAX} characters")
     return await _create_secret_id(engine, request, secret_id)
 
 
@@ -80,7 +80,7 @@ def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> S
         raise BadRequest("ttl cannot be longer than the role's secret_id_ttl")
     metadata = request.get("metadata", {})
     if sum(len(name) + len(value) for name, value in metadata.items()) > METADATA_CHARACTERS_MAX:
-        raise BadRequest(f"metadata has at most {METADATA_CHARACTERS_MAX} characters")
+        raise BadRequest(f"metadata must have at most {METADATA_CHARACTERS_MAX} characters")
     ttl = min(ttl, ttl_max)
     return SecretID(
         accessor=random_uuid(),
@@ -99,7 +99,7 @@ def _parse_cidr_subset(request: Request, field: str, of_role: tuple[str, ...]) -
     blocks = parse_blocks(request.get(field, []))
     for block in blocks:
         if not is_within(block, of_role):
-            raise BadRequest(f"{field} has {block}, which is not within what the role allows")
+            raise BadRequest(f"{field} contains {block}, which is not a subset of the role's CIDR blocks")
     return blocks
 
 
@@ -195,14 +195,16 @@ def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
 
 _NEW_FIELDS: Final[dict[str, Field]] = {
     **NAME_FIELD,
-    "cidr_list": StringList("Addresses or CIDR blocks from which it may be used; within those of the role."),
-    "metadata": KeyValue("A JSON object of texts, which the tokens get."),
-    "num_uses": Int("How many logins it is good for; not more than the role says, which is the default."),
-    "token_bound_cidrs": StringList("Addresses or CIDR blocks from which its tokens may be used."),
-    "ttl": Duration("How long it lives; not longer than the role says, which is the default."),
+    "cidr_list": StringList(
+        "IP addresses or CIDR blocks from which the secret ID may be used; a subset of the role's."
+    ),
+    "metadata": KeyValue("JSON object of strings, added to the metadata of issued tokens."),
+    "num_uses": Int("Number of logins allowed. The role's value is the default and the maximum."),
+    "token_bound_cidrs": StringList("IP addresses or CIDR blocks from which issued tokens may be used."),
+    "ttl": Duration("TTL of the secret ID. The role's value is the default and the maximum."),
 }
-_SECRET_ID_FIELD: Final[dict[str, Field]] = {"secret_id": Text("The secret id.", secret=True)}
-_ACCESSOR_FIELDS: Final[dict[str, Field]] = {**NAME_FIELD, "secret_id_accessor": Text("Accessor of the secret id.")}
+_SECRET_ID_FIELD: Final[dict[str, Field]] = {"secret_id": Text("The secret ID.", secret=True)}
+_ACCESSOR_FIELDS: Final[dict[str, Field]] = {**NAME_FIELD, "secret_id_accessor": Text("Accessor of the secret ID.")}
 
 _ACCESSOR = {
     "secret_id_accessor": Text("Accessor of the secret ID."),
@@ -223,41 +225,41 @@ PATHS = (
         update=generate,
         list=list_accessors,
         answer=_NEW_SECRET_ID,
-        help="Make a secret id, or list the accessors of those there are.",
+        help="Generate a secret ID, or list the accessors of existing ones.",
     ),
     Path(
         "role/{role_name}/custom-secret-id",
         fields={**_NEW_FIELDS, **_SECRET_ID_FIELD},
         update=register_custom,
         answer=_NEW_SECRET_ID,
-        help="Make a secret id of the caller's choice.",
+        help="Register a custom secret ID.",
     ),
     Path(
         "role/{role_name}/secret-id/lookup",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=look_up,
         answer=_SECRET_ID_DETAILS,
-        help="Look at a secret id.",
+        help="Look up a secret ID.",
     ),
     Path(
         "role/{role_name}/secret-id/destroy",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=destroy,
         delete=destroy,
-        help="End a secret id.",
+        help="Destroy a secret ID.",
     ),
     Path(
         "role/{role_name}/secret-id-accessor/lookup",
         fields=_ACCESSOR_FIELDS,
         update=look_up_accessor,
         answer=_SECRET_ID_DETAILS,
-        help="Look at a secret id by its accessor.",
+        help="Look up a secret ID by its accessor.",
     ),
     Path(
         "role/{role_name}/secret-id-accessor/destroy",
         fields=_ACCESSOR_FIELDS,
         update=destroy_accessor,
         delete=destroy_accessor,
-        help="End a secret id by its accessor.",
+        help="Destroy a secret ID by its accessor.",
     ),
 )

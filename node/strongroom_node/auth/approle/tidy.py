@@ -44,7 +44,10 @@ async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: AR
     for _ in range(PAGES_MAX):
         if not await _sweep_page(engine):
             break
-    return Response(warnings=["Expired secret IDs are removed; what is left of very many is removed soon."], status=202)
+    return Response(
+        warnings=["Expired secret IDs were deleted. If there are very many, the rest are deleted in the background."],
+        status=202,
+    )
 
 
-PATHS = (Path("tidy/secret-id", update=tidy, help="Remove secret ids that have expired."),)
+PATHS = (Path("tidy/secret-id", update=tidy, help="Delete expired secret IDs."),)

@@ -7,7 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="aws",
-    summary="Logs in principals of AWS IAM and EC2 instances.",
+    summary="Authenticates AWS IAM principals and EC2 instances.",
     make=AWSAuthEngine,
     paths=(
         *config.PATHS,
@@ -23,5 +23,6 @@ ENGINE = EngineType(
     renew_login=login.renew,
     tasks=(aws_rotation.TASK,),
     periodic=lists.run_periodic_tidy,
-    help="Callers sign a question to AWS, which this method asks in their place; the answer says who they are.",
+    help="The caller signs a GetCallerIdentity request, which this method sends to AWS STS to verify the "
+    "caller's identity.",
 )

@@ -50,7 +50,7 @@ class AWSAccountClient(AWS):
         arn, unique_id = (root.findtext(f".//{{*}}{kind}/{{*}}{name}", "") for name in ("Arn", f"{kind}Id"))
         if not unique_id or parse_arn(arn).canonical_arn != principal.canonical_arn:
             raise AWSErrorResponse(
-                f"Get{kind}", "the account of the keys is another one: configure config/sts for this one"
+                f"Get{kind}", "the credentials belong to another AWS account: configure config/sts for this account"
             )
         return arn, unique_id
 

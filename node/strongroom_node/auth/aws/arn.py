@@ -41,7 +41,7 @@ def parse_arn(arn: str) -> IAMPrincipal:
             raise ValueError("not the ARN of a session")
         return IAMPrincipal(found["partition"], found["account"], "role", parts[0], parts[1])
     if not parts[-1]:
-        raise ValueError("an ARN without a name")
+        raise ValueError("the ARN has no name")
     return IAMPrincipal(found["partition"], found["account"], found["kind"], parts[-1])
 
 
@@ -65,6 +65,10 @@ def validate_bound_arn(bound: str) -> None:
     """Raise ValueError for a bound ARN that can never match, or that matches principals of any account."""
     if not is_wildcard(bound):
         if parse_arn(bound).session:
-            raise ValueError("bind the role, of which others may begin sessions too")
+            raise ValueError(
+                "bind the role instead of a session, because other callers can choose the same session name"
+            )
     elif _BOUND.fullmatch(bound) is None:
-        raise ValueError("a star may stand after the number of the account only: it would let all of AWS in")
+        raise ValueError(
+            "a wildcard is allowed only after the account number; otherwise it would match any AWS account"
+        )

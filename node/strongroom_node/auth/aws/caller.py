@@ -68,11 +68,11 @@ def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> Signed
         raise BadRequest("invalid iam_http_request_method; currently only 'POST' is supported")
     url, body = _decode_field(fields, "iam_request_url"), _decode_field(fields, "iam_request_body")
     if body not in _BODIES:
-        raise BadRequest("iam_request_body must ask for GetCallerIdentity and nothing else")
+        raise BadRequest("iam_request_body must contain only the GetCallerIdentity action")
     headers = _read_headers(fields["iam_request_headers"])
     authorization = _AUTHORIZATION.fullmatch(headers.get("authorization", ""))
     if authorization is None:
-        raise BadRequest("iam_request_headers hold no Authorization with Signature Version 4 for sts")
+        raise BadRequest("iam_request_headers has no Signature Version 4 Authorization header for sts")
     names = authorization["names"].split(";")
     if client.iam_server_id_header_value:
         _check_server_id(headers, names, client.iam_server_id_header_value)
@@ -86,7 +86,7 @@ def parse_signed_request(fields: dict[str, Any], client: ClientConfig) -> Signed
         if name != "content-length":  # computed from the body
             sent[name] = host if name == "host" else headers.get(name, "")
     if not sent["content-type"].startswith(FORM.partition(";")[0]):
-        raise BadRequest("the request's Content-Type must be that of a form")
+        raise BadRequest("the request's Content-Type must be application/x-www-form-urlencoded")
     return SignedSTSRequest(target, sent, body)
 
 
@@ -108,15 +108,15 @@ def _read_headers(given: Any) -> dict[str, str]:
         else:
             found = msgspec.convert(given, _Headers)
     except (Base64Invalid, msgspec.DecodeError, RecursionError) as error:
-        raise BadRequest("iam_request_headers must be a JSON object, or one in base64") from error
+        raise BadRequest("iam_request_headers must be a JSON object, optionally base64-encoded") from error
     if len(found) > HEADERS_MAX:
-        raise BadRequest(f"iam_request_headers holds more than {HEADERS_MAX} headers")
+        raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")
     headers: dict[str, str] = {}
     for name, values in found.items():
         value, *others = [values] if isinstance(values, str) else values or [""]
         is_plain = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
         if others or not is_plain or name.lower() in headers:
-            raise BadRequest(f"iam_request_headers must hold one plain value for each name: {name[:64]!r}")
+            raise BadRequest(f"iam_request_headers must have one plain value for each header: {name[:64]!r}")
         headers[name.lower()] = value
     return headers
 
@@ -151,5 +151,5 @@ def _validate_signed_host(url: bytes, headers: dict[str, str], target: str) -> s
     host = headers.get("host", parts.netloc)
     is_plain = parts.path in {"", "/"} and not (parts.query or parts.fragment) and host == parts.netloc
     if not is_plain or not (is_sts(host) or host == urlsplit(target).netloc):
-        raise BadRequest("iam_request_url must be the address of STS, without path and query")
+        raise BadRequest("iam_request_url must be the STS endpoint, without a path or query")
     return host

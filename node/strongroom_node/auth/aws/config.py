@@ -68,15 +68,15 @@ def _build_account(_before: STSRoleConfig | None, request: Request) -> STSRoleCo
 
 
 _CLIENT_FIELDS: Final[dict[str, Field]] = {
-    "access_key": Text("Access key for questions to AWS; what AWS' SDK finds on the node if not given."),
-    "secret_key": Text("Its secret key.", secret=True),
-    "endpoint": Text("Address of EC2, if not AWS' own."),
-    "iam_endpoint": Text("Address of IAM, if not AWS' own."),
-    "sts_endpoint": Text("Address of STS, if not https://sts.amazonaws.com; where callers' requests are sent."),
+    "access_key": Text("Access key for AWS API calls. Default: the node's AWS credential chain."),
+    "secret_key": Text("Secret key that belongs to the access key.", secret=True),
+    "endpoint": Text("Custom EC2 endpoint."),
+    "iam_endpoint": Text("Custom IAM endpoint."),
+    "sts_endpoint": Text("STS endpoint that verifies callers' requests. Default: https://sts.amazonaws.com."),
     "sts_region": Text("Region of sts_endpoint."),
     "use_sts_region_from_client": Bool("Send callers' requests to the STS of the region they were signed for."),
-    "iam_server_id_header_value": Text("What callers must sign as X-Vault-AWS-IAM-Server-ID: the name of this server."),
-    "allowed_sts_header_values": StringList("Further headers that callers may sign."),
+    "iam_server_id_header_value": Text("Value that callers must sign in the X-Vault-AWS-IAM-Server-ID header."),
+    "allowed_sts_header_values": StringList("Additional headers that callers may sign."),
     "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
     **ENTERPRISE_FIELDS,
 }
@@ -90,31 +90,33 @@ PATHS = (
         decide=_update_client,
         delete=CLIENT.delete,
         has_create=True,
-        help="Configure how AWS is asked.",
+        help="Configure the credentials and endpoints for AWS API calls.",
     ),
     *IDENTITY.paths(
         "config/identity",
         fields={
-            "iam_alias": Text("What entities know principals by: role_id, unique_id, canonical_arn or full_arn."),
-            "ec2_alias": Text("What entities know instances by: role_id, instance_id or image_id."),
-            "iam_metadata": StringList("What tokens and aliases of principals tell."),
-            "ec2_metadata": StringList("What tokens and aliases of instances tell."),
+            "iam_alias": Text(
+                "Source of the alias name for IAM logins: role_id, unique_id, canonical_arn or full_arn."
+            ),
+            "ec2_alias": Text("Source of the alias name for EC2 logins: role_id, instance_id or image_id."),
+            "iam_metadata": StringList("Metadata fields for the tokens and aliases of IAM logins."),
+            "ec2_metadata": StringList("Metadata fields for the tokens and aliases of EC2 logins."),
         },
         describe=msgspec.structs.asdict,
         decide=_update_identity,
-        help="Configure what identity gets to know.",
+        help="Configure identity aliases and their metadata.",
     ),
     *ACCOUNTS.paths(
         "config/sts/{account_id}",
         fields={
-            "account_id": Text("Number of the AWS account."),
-            "sts_role": Text("ARN of the role to take on for questions about the account.", required=True),
-            "external_id": Text("External id that taking on the role needs."),
+            "account_id": Text("AWS account ID."),
+            "sts_role": Text("ARN of the role to assume for API calls about the account.", required=True),
+            "external_id": Text("External ID for assuming the role."),
         },
         describe=msgspec.structs.asdict,
         decide=_build_account,
         has_create=True,
-        help="Manage the role that speaks for an account.",
-        list_help="List accounts for which a role speaks.",
+        help="Manage the STS role for an AWS account.",
+        list_help="List the accounts that have an STS role.",
     ),
 )

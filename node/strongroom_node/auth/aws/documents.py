@@ -132,7 +132,7 @@ def _build_certificate(_before: AWSCertificate | None, request: Request) -> AWSC
         pem = decode_base64(request.get("aws_public_cert", "")).decode()
         load_subject_key(load_certificate(pem))
     except UNREADABLE as error:
-        raise BadRequest("aws_public_cert must be a certificate in PEM, in base64") from error
+        raise BadRequest("aws_public_cert must be a base64-encoded PEM certificate") from error
     return AWSCertificate(pem=pem, type=kind)
 
 
@@ -140,13 +140,15 @@ _LISTED, _ONE = CERTIFICATES.paths(
     "config/certificate/{cert_name}",
     fields={
         "cert_name": Text("Name of the certificate."),
-        "aws_public_cert": Text("A certificate of AWS in PEM, in base64.", required=True),
-        "type": Text("pkcs7 for documents in PKCS #7, identity for documents with a signature beside.", default=PKCS7),
+        "aws_public_cert": Text("AWS certificate in PEM, base64-encoded.", required=True),
+        "type": Text(
+            "pkcs7 for PKCS #7 documents, or identity for documents with a separate signature.", default=PKCS7
+        ),
     },
     describe=lambda certificate: {"aws_public_cert": certificate.pem, "type": certificate.type},
     decide=_build_certificate,
     has_create=True,
-    help="Manage certificates that vouch for identity documents.",
-    list_help="List the certificates that were configured.",
+    help="Manage the certificates that verify identity documents.",
+    list_help="List the configured certificates.",
 )
 PATHS = (replace(_LISTED, pattern="config/certificates"), _ONE)

@@ -153,5 +153,5 @@ def _require_access_entry(source: Any, instance_id: str) -> ListEntry:
     """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
     entry = load_entry(source, INSTANCES, instance_id)
     if entry is None:
-        raise PermissionDenied("failed to renew entry: the instance was taken off the access list")
+        raise PermissionDenied("failed to renew entry: the instance was removed from the access list")
     return entry

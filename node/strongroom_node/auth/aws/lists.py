@@ -160,7 +160,7 @@ def _parse_entry_name(kind: str, request: Request) -> str:
         try:
             return decode_base64(name).decode().strip()
         except (Base64Invalid, UnicodeError) as error:
-            raise BadRequest("the role tag must be as it was made, or that in base64") from error
+            raise BadRequest("the role tag must be unmodified, optionally base64-encoded") from error
     return name
 
 
@@ -175,14 +175,18 @@ async def _tidy_now(kind: str, engine: AWSAuthEngine, request: Request) -> Respo
 
 def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
-    buffer = Duration("How long entries are kept after their end.", default=SAFETY_BUFFER_SECONDS)
-    what, paths = "instances that logged in" if kind == INSTANCES else "role tags that are denied", []
+    buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
+    what, paths = "instances that logged in" if kind == INSTANCES else "denied role tags", []
     for name in (kind, _OLD_NAMES[kind]):
         paths += [
             Path(name, list=partial(_list_entries, kind), help=f"List {what}."),
             Path(
                 f"{name}/{{name+}}",
-                fields={"name": Text("Id of the instance." if kind == INSTANCES else "The tag, or it in base64.")},
+                fields={
+                    "name": Text(
+                        "ID of the instance." if kind == INSTANCES else "The role tag, optionally base64-encoded."
+                    )
+                },
                 read=partial(_read_entry, kind),
                 update=None if update is None else partial(_write_entry, kind, update),
                 delete=partial(_delete_entry, kind),
@@ -192,18 +196,18 @@ def declare_list_paths(kind: str, update: Update | None = None) -> tuple[Path, .
                 f"config/tidy/{name}",
                 fields={
                     "safety_buffer": buffer,
-                    "disable_periodic_tidy": Bool("Remove ended entries by hand only."),
+                    "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
                 describe=_describe_tidy,
                 decide=lambda before, request: apply_request_fields(before or TidyConfig(), request),
                 delete=TIDY[kind].delete,
-                help="Configure when ended entries are removed.",
+                help="Configure the periodic deletion of expired entries.",
             ),
             Path(
                 f"tidy/{name}",
                 fields={"safety_buffer": buffer},
                 update=partial(_tidy_now, kind),
-                help="Remove ended entries now.",
+                help="Delete expired entries now.",
             ),
         ]
     return tuple(paths)

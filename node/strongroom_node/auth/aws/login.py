@@ -85,10 +85,10 @@ async def _identify_caller(request: SignedSTSRequest, max_retries: int) -> tuple
         raise PermissionDenied(f"error making upstream request: {error.messages[0]}") from error
     results = root.findall("{*}GetCallerIdentityResult")
     if root.tag.rpartition("}")[2] != "GetCallerIdentityResponse" or len(results) != 1:
-        raise UpstreamFailed("AWS answers what it should not")
+        raise UpstreamFailed("AWS returned an unexpected response")
     user_id = results[0].findtext("{*}UserId", "").partition(":")[0]
     if not user_id:
-        raise UpstreamFailed("AWS answers what it should not")
+        raise UpstreamFailed("AWS returned an unexpected response")
     return results[0].findtext("{*}Arn", ""), user_id
 
 
@@ -131,7 +131,7 @@ async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn:
         return arn
     full, unique_id = await (await connect_to_account(engine, principal.account)).fetch_full_arn(principal)
     if unique_id != user_id:
-        raise PermissionDenied("IAM principal does not exist any more")
+        raise PermissionDenied("IAM principal no longer exists")
     return full
 
 
@@ -140,7 +140,7 @@ async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
     known = request.secret_data
     role = engine.get_role(known.get("role", ""))
     if role is None or request.auth is None:
-        raise BadRequest("failed to renew entry: the role does not exist any more")
+        raise BadRequest("failed to renew entry: the role no longer exists")
     if "instance_id" in known:
         return await ec2.renew(engine, request, role, known)
     await _check_principal(engine, role, parse_arn(known["arn"]), known["arn"], known["user_id"])
@@ -151,17 +151,20 @@ PATHS = (
     Path(
         "login",
         fields={
-            "role": Text("Name of the role to log in with; that of the principal if not given."),
+            "role": Text("Name of the role to log in with. Default: the principal's name."),
             "pkcs7": Text("An instance's identity document, in PKCS #7."),
             "identity": Text("An instance's identity document, in base64."),
-            "signature": Text("Its signature, in base64."),
+            "signature": Text("Signature of the identity document, in base64."),
             "nonce": Text(
-                "What the instance's next logins must know; made up if not given, none ever if empty.", secret=True
+                "Nonce that later logins must present. Generated if omitted; if empty, reauthentication is disabled.",
+                secret=True,
             ),
             "iam_http_request_method": Text("Method of the signed request: POST."),
-            "iam_request_url": Text("Its URL, in base64."),
-            "iam_request_body": Text("Its body, in base64."),
-            "iam_request_headers": AnyValue("Its headers: a JSON object, or one in base64.", secret=True),
+            "iam_request_url": Text("URL of the signed request, in base64."),
+            "iam_request_body": Text("Body of the signed request, in base64."),
+            "iam_request_headers": AnyValue(
+                "Headers of the signed request: a JSON object, optionally base64-encoded.", secret=True
+            ),
         },
         update=login,
         unauthenticated=True,

@@ -55,7 +55,7 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     content = signed.get_child(2).get_child(1, _CONTEXT_0).read_octets()
     signers = signed.children[-1]
     if signers.tag != _SET or len(signers.children) != 1:
-        raise ValueError("not one signer")
+        raise ValueError("expected exactly one signer")
     signer = signers.get_child(0)
     algorithm = _HASHES.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
     if algorithm is None:
@@ -95,14 +95,14 @@ def _verify_attributes(attributes: _ASN1Node, content: bytes, algorithm: hashes.
         if child.children[0].value == _MESSAGE_DIGEST
     ]
     if len(found) != 1 or not hmac.compare_digest(found[0], digest.finalize()):
-        raise ValueError("the content is not what was signed")
+        raise ValueError("the content does not match the signed digest")
     return bytes([_SET]) + attributes.encoded[1:]
 
 
 def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
     """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
-        raise ValueError("too deep, or cut off")
+        raise ValueError("the data is truncated or nested too deeply")
     tag, length, at = data[start], data[start + 1], start + 2
     end = None
     if length != 0x80:  # 0x80 is the indefinite length form
@@ -119,6 +119,6 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
         child, at = _parse_value(data, at, depth + 1)
         children.append(child)
         if end is not None and at > end:
-            raise ValueError("a value that ends after what holds it")
+            raise ValueError("a value extends beyond its container")
     after = at + 2 if end is None else at
     return _ASN1Node(tag, b"", tuple(children), data[start:after]), after

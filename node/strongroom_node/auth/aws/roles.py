@@ -21,13 +21,13 @@ PRINCIPALS_MAX: Final = 64
 """Writing a role costs one AWS call per principal."""
 
 BOUNDS: Final = {
-    "bound_account_id": "Accounts of instances.",
-    "bound_ami_id": "Images of instances.",
+    "bound_account_id": "Allowed account IDs of instances.",
+    "bound_ami_id": "Allowed AMI IDs of instances.",
     "bound_ec2_instance_id": "Instances.",
-    "bound_iam_instance_profile_arn": "Instance profiles of instances; a * at the end stands for more.",
-    "bound_iam_role_arn": "Roles of instances; a * at the end stands for more.",
-    "bound_region": "Regions of instances.",
-    "bound_subnet_id": "Subnets of instances.",
+    "bound_iam_instance_profile_arn": "Allowed instance profile ARNs; a trailing * is a wildcard.",
+    "bound_iam_role_arn": "Allowed IAM role ARNs of instances; a trailing * is a wildcard.",
+    "bound_region": "Allowed regions of instances.",
+    "bound_subnet_id": "Allowed subnet IDs of instances.",
     "bound_vpc_id": "VPCs of instances.",
 }
 _PLAIN: Final = (
@@ -64,7 +64,7 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
 
     def resolved(now: Role | None, _request: Request) -> Role:
         if now != before:
-            raise BadRequest("the role was changed by somebody else meanwhile")
+            raise BadRequest("the role was modified concurrently; retry the request")
         return msgspec.structs.replace(role, principal_ids=ids)
 
     await ROLES.change(engine, request, resolved)
@@ -111,8 +111,14 @@ def _validate_role(role: Role) -> None:
     given = [name for name, values in role.bounds.items() if values]
     migrates, once = role.allow_instance_migration, role.disallow_reauthentication
     for is_wrong, told in (
-        (infers and (is_ec2 or role.inferred_entity_type != INSTANCE), "inferred_entity_type is ec2_instance, for iam"),
-        (infers != bool(_REGION.fullmatch(role.inferred_aws_region)), "inferred_aws_region needs inferred_entity_type"),
+        (
+            infers and (is_ec2 or role.inferred_entity_type != INSTANCE),
+            "inferred_entity_type must be ec2_instance, and requires the iam auth_type",
+        ),
+        (
+            infers != bool(_REGION.fullmatch(role.inferred_aws_region)),
+            "inferred_aws_region requires inferred_entity_type",
+        ),
         (
             given and not (is_ec2 or infers),
             f"specified {given[:1]} but not allowing ec2 auth_type or inferring {INSTANCE}",
@@ -143,26 +149,30 @@ PATHS = (
             "role": Name("Name of the role."),
             "auth_type": Text("iam or ec2; it cannot be changed.", default=IAM),
             "bound_iam_principal_arn": StringList(
-                "ARNs of users and roles that may log in; a * at the end stands for more."
+                "ARNs of users and roles that may log in; a trailing * is a wildcard."
             ),
-            "resolve_aws_unique_ids": Bool("Bind principals by AWS' own ids rather than their names.", default=True),
+            "resolve_aws_unique_ids": Bool(
+                "Bind principals by their AWS unique IDs instead of their names.", default=True
+            ),
             **{name: StringList(description) for name, description in BOUNDS.items()},
-            "inferred_entity_type": Text(f"{INSTANCE}: the session's name is that of an instance, which is looked at."),
-            "inferred_aws_region": Text("Region of those instances."),
+            "inferred_entity_type": Text(
+                f"{INSTANCE}: treat the session name as an instance ID, and check that instance."
+            ),
+            "inferred_aws_region": Text("Region of inferred instances."),
             "allow_instance_migration": Bool("Let an instance that was stopped and started log in with a new nonce."),
-            "disallow_reauthentication": Bool("Let each instance log in once."),
-            "role_tag": Text("Key of the tag by which instances say what they get."),
+            "disallow_reauthentication": Bool("Allow only one login per instance."),
+            "role_tag": Text("Key of the EC2 tag that holds the role tag."),
             **TOKEN_FIELDS,
             **REPLACED_FIELDS,
         },
         describe=_describe_role,
         write=write,
         answer={
-            "bound_iam_principal_id": StringList("AWS' ids of the principals."),
-            "role_id": Text("Id of the role, which role tags name."),
+            "bound_iam_principal_id": StringList("AWS unique IDs of the bound principals."),
+            "role_id": Text("ID of the role, which role tags refer to."),
         },
         has_create=True,
-        help="Manage roles, which say which principals or instances get what.",
+        help="Manage roles, which map principals or instances to policies.",
         list_help="List roles.",
     ),
 )

@@ -98,13 +98,13 @@ async def create_tag(engine: AWSAuthEngine, request: Request) -> Response | None
     if tag.once and tag.migrates:
         raise BadRequest("cannot set both disallow_reauthentication and allow_instance_migration")
     if any(sign in text for text in (tag.instance_id, *(tag.policies or ())) for sign in ":=,"):
-        raise BadRequest("a tag cannot hold names with colons, commas or equals signs")
+        raise BadRequest("a role tag cannot contain names with colons, commas or equals signs")
     value = tag.serialize(role.tag_key, encode_base64(random_bytes(8)))
     if len(value) > TAG_CHARACTERS_MAX:
         raise BadRequest(f"role tag 'value' exceeding the limit of {TAG_CHARACTERS_MAX} characters")
     response = Response(data={"tag_key": role.role_tag, "tag_value": value})
     if not set(tag.policies or ()) <= {*role.token.policies, "default"}:
-        response.warn("Policies on the tag are not a subset of those of the role: nobody can log in with it.")
+        response.warn("Policies on the tag are not a subset of those of the role, so logins with it will fail.")
     return response
 
 
@@ -128,16 +128,16 @@ PATHS = (
         "role/{role}/tag",
         fields={
             "role": Name("Name of the role."),
-            "policies": StringList("What the instance gets of the role's policies; all of them if not given."),
-            "max_ttl": Duration("Longest life of its tokens."),
-            "instance_id": Text("The one instance that the tag is for."),
+            "policies": StringList("Subset of the role's policies to grant. Default: all of them."),
+            "max_ttl": Duration("Maximum TTL of tokens issued with the tag."),
+            "instance_id": Text("ID of the only instance that may use the tag."),
             "allow_instance_migration": Bool(
                 "Let the instance log in with a new nonce once it was stopped and started."
             ),
-            "disallow_reauthentication": Bool("Let the instance log in once."),
+            "disallow_reauthentication": Bool("Allow only one login for the instance."),
         },
         update=create_tag,
-        help="Make a tag that says what an instance gets.",
+        help="Create a role tag, which restricts what an instance gets from its role.",
     ),
     *declare_list_paths(TAGS, deny_tag),
 )

@@ -6,12 +6,12 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="cert",
-    summary="Logs in with a TLS client certificate.",
+    summary="Authenticates clients with a TLS client certificate.",
     make=CertEngine,
     paths=(*roles.PATHS, *config.PATHS, *revocation.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
-    help="A role names authorities, or one certificate, and what a certificate must say to log in.",
+    help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

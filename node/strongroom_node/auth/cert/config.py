@@ -14,9 +14,9 @@ OCSP_CACHE_MAX: Final = 100_000
 """Same limit as in Vault; about 200 bytes per entry."""
 
 _FIELDS: Final[dict[str, Field]] = {
-    "disable_binding": Bool("Renew tokens without the certificate that they were given for."),
-    "enable_identity_alias_metadata": Bool("Keep what the certificate says with the caller's alias."),
-    "ocsp_cache_size": Int("How many OCSP answers are remembered; 0 for 100."),
+    "disable_binding": Bool("Allow token renewal without the certificate that was used to log in."),
+    "enable_identity_alias_metadata": Bool("Store the certificate's metadata with the caller's alias."),
+    "ocsp_cache_size": Int("Number of cached OCSP responses; 0 for 100."),
     "enable_metadata_on_failures": Ignored("a failed login returns no certificate metadata."),
     "role_cache_size": Ignored("the role cache needs no tuning.", default=200),
 }
@@ -31,5 +31,9 @@ def _update_config(before: Config | None, request: Request) -> Config:
 
 
 PATHS = CONFIG.paths(
-    "config", fields=_FIELDS, describe=msgspec.structs.asdict, decide=_update_config, help="Configure the method."
+    "config",
+    fields=_FIELDS,
+    describe=msgspec.structs.asdict,
+    decide=_update_config,
+    help="Configure the cert auth method.",
 )

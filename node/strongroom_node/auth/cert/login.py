@@ -62,7 +62,7 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
     name = "" if token is None else token.meta.get("cert_name", "")
     loaded = engine.get_role(name) if name else None
     if token is None or loaded is None:
-        raise BadRequest("failed to renew entry: the role does not exist any more")
+        raise BadRequest("failed to renew entry: the role no longer exists")
     if not engine.get_config().disable_binding:
         chain = _parse_client_chain(request)
         await _find_matching_role(engine, chain, name)
@@ -83,7 +83,7 @@ def _parse_client_chain(request: Request) -> Chain:
         sent = (request.client_certificate, *request.client_chain)
         return tuple(ensure_parsed(x509.load_der_x509_certificate(each)) for each in sent)
     except UNREADABLE:
-        raise BadRequest("the client certificate cannot be read") from None
+        raise BadRequest("the client certificate cannot be parsed") from None
 
 
 async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> RoleMatch:
@@ -172,9 +172,9 @@ def _format_key_id(leaf: x509.Certificate, kind: type[x509.AuthorityKeyIdentifie
 PATHS = (
     Path(
         "login",
-        fields={"name": Text("The only role to try; all roles unless given.")},
+        fields={"name": Text("Name of the role to log in with. Default: try all roles.")},
         update=login,
         unauthenticated=True,
-        help="Log in with the certificate that the client shows in TLS.",
+        help="Log in with the TLS client certificate.",
     ),
 )

@@ -25,7 +25,7 @@ _CRL_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeNam
 _ENTRY_EXTENSIONS: Final = (x509.CRLReason, x509.InvalidityDate)
 
 _PEM: Final = b"-----BEGIN"
-_UNVERIFIED: Final = "the CRL's signature was not checked: no role has the certificate of the authority that it names"
+_UNVERIFIED: Final = "the CRL's signature was not verified: no role has the certificate of its issuer"
 _log = structlog.get_logger("cert")
 
 
@@ -79,9 +79,9 @@ def _require_newer(found: StoredCRL, before: StoredCRL) -> None:
     if before.is_unverified and not found.is_unverified:
         return
     if before.issuer != found.issuer and before.issuer_text != found.issuer_text:
-        raise BadRequest("the CRL is of another authority than the one before")
+        raise BadRequest("the CRL has a different issuer than the stored one")
     if found.made_at < before.made_at:
-        raise BadRequest("the CRL is older than the one before")
+        raise BadRequest("the CRL is older than the stored one")
 
 
 async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
@@ -90,7 +90,7 @@ async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
     except WebFailed as error:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if answer.status != 200:
-        raise BadRequest(f"failed to fetch CRL: the server answered {answer.status}")
+        raise BadRequest(f"failed to fetch CRL: the server returned status {answer.status}")
     return await _load_x509_crl(engine, answer.body, url)
 
 
@@ -106,13 +106,13 @@ def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> Sto
     revocations.
     """
     if len(data) > CRL_BYTES_MAX:
-        raise BadRequest(f"a CRL may have {CRL_BYTES_MAX} bytes")
+        raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")
     try:
         found = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
         issuer_text = normalize_name(found.issuer)
         named = [each for each in authorities if normalize_name(each.subject) == issuer_text]
         if named and not any(found.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
-            raise BadRequest("the CRL is not signed by the authority that it names")
+            raise BadRequest("the CRL is not signed by its issuer")
         _require_complete(found)
         ends = found.next_update_utc
         serials = frozenset(encode_serial(each.serial_number) for each in found)
@@ -137,10 +137,10 @@ def _require_complete(found: x509.CertificateRevocationList) -> None:
     for extension in found.extensions:
         match extension.value:
             case x509.DeltaCRLIndicator():
-                raise BadRequest("this is a delta CRL, which tells of changes only: give the complete one")
+                raise BadRequest("delta CRLs are not supported: provide the complete CRL")
             case x509.IssuingDistributionPoint() as point:
                 if point.indirect_crl or point.only_some_reasons:
-                    raise BadRequest("this CRL is indirect or for some reasons only: give the complete one")
+                    raise BadRequest("this CRL is indirect or covers only some reasons: provide the complete CRL")
             case _:
                 _reject_unknown_critical(extension, _CRL_EXTENSIONS)
     for entry in found:
@@ -158,12 +158,12 @@ def _reject_unknown_critical(
 PATHS = CRLS.paths(
     "crls/{name}",
     fields={
-        "name": Name("Name of the list."),
-        "crl": Text("The list, in PEM.", max_length=CRL_BYTES_MAX),
-        "url": Text("Where the list is fetched, now and again from time to time."),
+        "name": Name("Name of the CRL."),
+        "crl": Text("The CRL, in PEM.", max_length=CRL_BYTES_MAX),
+        "url": Text("URL from which the CRL is fetched, now and periodically."),
     },
     read=read,
     write=write,
-    help="Manage lists of certificates that may not log in.",
-    list_help="List revocation lists.",
+    help="Manage the CRLs that logins are checked against.",
+    list_help="List CRLs.",
 )

@@ -6,12 +6,12 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="github",
-    summary="Logs members of a GitHub organization in with a personal access token.",
+    summary="Authenticates members of a GitHub organization with a personal access token.",
     make=GitHubEngine,
     paths=(*config.PATHS, *maps.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
     is_case_blind=True,
     renew_login=login.renew,
-    help="Policies follow the teams that a member belongs to, and the member's name.",
+    help="Policies are mapped from the member's teams and username.",
 )

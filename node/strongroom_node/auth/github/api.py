@@ -76,7 +76,7 @@ async def _fetch_all_pages(base_url: str, path: str, token: str, kind: type[list
         found += items
         if not has_more:
             return found
-    raise UpstreamFailed("GitHub's answer has too many pages")
+    raise UpstreamFailed("GitHub's response has too many pages")
 
 
 async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tuple[T, bool]:
@@ -91,12 +91,12 @@ async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tu
     try:
         answer = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebFailed as error:
-        raise UpstreamFailed(f"GitHub does not answer: {error}") from error
+        raise UpstreamFailed(f"GitHub is unreachable: {error}") from error
     _check_status(answer)
     try:
         return msgspec.json.decode(answer.body, type=kind), 'rel="next"' in answer.headers.get("link", "")
     except (msgspec.DecodeError, RecursionError):
-        raise UpstreamFailed("GitHub answers what it should not") from None
+        raise UpstreamFailed("GitHub returned an unexpected response") from None
 
 
 def _check_status(answer: web.WebResponse) -> None:
@@ -104,12 +104,14 @@ def _check_status(answer: web.WebResponse) -> None:
     if answer.status == 200:
         return
     if answer.status == 401:
-        raise PermissionDenied("GitHub does not know this token")
+        raise PermissionDenied("GitHub rejected the token as invalid")
     if _is_rate_limited(answer):
-        raise Unavailable("GitHub answers no more for now: its rate limit is reached")
+        raise Unavailable("GitHub's rate limit is exceeded; retry later")
     if answer.status == 403:
-        raise PermissionDenied("GitHub refuses this token: it needs the scope read:org, and the organization's consent")
-    raise UpstreamFailed(f"GitHub answers with status {answer.status}")
+        raise PermissionDenied(
+            "GitHub denied access: the token needs the scope read:org and the organization's approval"
+        )
+    raise UpstreamFailed(f"GitHub returned status {answer.status}")
 
 
 def _is_rate_limited(answer: web.WebResponse) -> bool:

@@ -30,7 +30,9 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     before = engine.get_config() or Config(organization="")
     named = request.fields.get("organization", before.organization)
     if not is_valid_map_key(named):
-        raise BadRequest("organization is a required parameter" if not named else "organization is no GitHub name")
+        raise BadRequest(
+            "organization is a required parameter" if not named else "organization is not a valid GitHub name"
+        )
     base_url = before.base_url
     if request.has("base_url"):
         base_url = _normalize_base_url(request.fields["base_url"])
@@ -70,8 +72,8 @@ PATHS = CONFIG.paths(
     "config",
     fields={
         "organization": Text("Name of the organization that users must be members of.", required=True),
-        "organization_id": Int("Its number, which stays when the name changes."),
-        "base_url": Text("Address of the API, for GitHub Enterprise: https://HOST/api/v3"),
+        "organization_id": Int("ID of the organization, which does not change when it is renamed."),
+        "base_url": Text("Base URL of the API, for GitHub Enterprise: https://HOST/api/v3"),
         **TOKEN_FIELDS,
         "ttl": REPLACED_FIELDS["ttl"],
         "max_ttl": REPLACED_FIELDS["max_ttl"],

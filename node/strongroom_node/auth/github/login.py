@@ -67,7 +67,7 @@ async def renew(engine: GitHubEngine, request: Request) -> Response | None:
     """Verify the user with GitHub again. Deny the renewal if they left the organization or their policies changed."""
     token, config = request.auth, engine.get_config()
     if token is None or config is None:
-        raise BadRequest("failed to renew entry: the configuration is gone")
+        raise BadRequest("failed to renew entry: the configuration was deleted")
     login = await _verify_membership(engine, config, request, str(request.secret_data.get("token", "")))
     require_same_policies(token, login.token)
     return Response(login=login)
@@ -79,6 +79,6 @@ PATHS = (
         fields={"token": Text("A personal access token with the scope read:org.", required=True, secret=True)},
         update=login,
         unauthenticated=True,
-        help="Log in with a personal access token of GitHub.",
+        help="Log in with a GitHub personal access token.",
     ),
 )

@@ -19,19 +19,19 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
     listed, one = records.paths(
         f"map/{name}/{{key}}",
         fields={
-            "key": Name(f'{key} "{DEFAULT_KEY}" stands for every member.'),
-            "value": Text("Names of policies, with commas between them."),
+            "key": Name(f'{key} "{DEFAULT_KEY}" applies to every member.'),
+            "value": Text("Comma-separated list of policies."),
         },
         read=read,
         decide=lambda _before, request: str(request.get("value", "")),
         has_create=True,
-        help=f"Manage what {name} get.",
+        help=f"Manage the policies of {name}.",
         list_help=f"List the {name} map.",
     )
     return replace(listed, read=listed.list), one
 
 
 PATHS: Final = (
-    *_declare_map_paths("teams", TEAMS, "Slug of the team, as its URL has it."),
+    *_declare_map_paths("teams", TEAMS, "Slug of the team, as in its URL."),
     *_declare_map_paths("users", USERS, "Name of the user."),
 )

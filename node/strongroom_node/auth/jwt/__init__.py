@@ -6,7 +6,7 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="jwt",
-    summary="Logs in with a token that another system signed, or at an OpenID provider.",
+    summary="Authenticates with a JWT from another system, or through an OIDC provider.",
     make=JWTEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS, *oidc.PATHS),
     is_auth=True,
@@ -14,5 +14,5 @@ ENGINE = EngineType(
     role_of_login=oidc.resolve_login_role,
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,
-    help="A role says which tokens it takes, who the user is in them, and what they get.",
+    help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

@@ -71,7 +71,7 @@ def check_auth_age(claims: Claims, role: Role, now: float) -> None:
     """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
     proved = _read_time_claim(claims, "auth_time")
     if role.max_age and now - proved > role.max_age + _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS):
-        raise _build_validation_error("the user has to log in at the provider again (auth_time)")
+        raise _build_validation_error("the user must reauthenticate with the provider (auth_time)")
 
 
 def _read_time_claim(claims: Claims, name: str) -> float:

@@ -101,7 +101,9 @@ def _check_source(config: Config) -> None:
         try:
             load_pem_key(text)
         except ValueError as error:
-            raise BadRequest("error parsing public key: it must be PEM of RSA from 2048 bits, EC or Ed25519") from error
+            raise BadRequest(
+                "error parsing public key: it must be an RSA (2048 bits or more), EC or Ed25519 key in PEM"
+            ) from error
     for name in config.jwt_supported_algs:
         if name not in ALGORITHMS:
             raise BadRequest(f'invalid jwt_supported_algs: unsupported signing algorithm "{name[:32]}"')
@@ -115,7 +117,7 @@ def _check_client(config: Config) -> None:
     if ".well-known" in config.oidc_discovery_url:
         raise BadRequest("'oidc_discovery_url' contains '.well-known' component")
     if config.oidc_response_mode not in {"", "query", "form_post"}:
-        raise BadRequest("invalid response_mode: it is query or form_post")
+        raise BadRequest("invalid response_mode: must be query or form_post")
     if not set(config.oidc_response_types) <= {"code", "id_token"}:
         raise BadRequest("invalid response_types: 'code' and 'id_token' are allowed")
     if "id_token" in config.oidc_response_types and config.oidc_response_mode != "form_post":
@@ -136,27 +138,29 @@ async def _check_key_set(config: Config) -> None:
 
 
 _KEYS_INSIDE: Final = (
-    ": its document names keys at an address inside, which only the operator may name; set jwks_url and jwks_ca_pem to "
-    "where they are, instead of oidc_discovery_url"
+    ": its jwks_uri points to an internal address, which only an operator may configure; set "
+    "jwks_url and jwks_ca_pem instead of oidc_discovery_url"
 )
 """This happens with Kubernetes, whose API server advertises its cluster-internal address."""
 
 
 _FIELDS: Final[dict[str, Field]] = {
     "bound_issuer": Text("The iss claim that tokens must have."),
-    "default_role": Text("The role of logins that name none."),
-    "jwks_ca_pem": Text("Certificate authority of jwks_url; the system's unless it is given."),
+    "default_role": Text("Role to use if a login specifies none."),
+    "jwks_ca_pem": Text("CA certificates for jwks_url, in PEM. Default: the system's."),
     "jwks_pairs": _JWKSPairs("Several key sets, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
-    "jwks_url": Text("Where the keys are, as a JWK set."),
-    "jwt_supported_algs": StringList("Algorithms of signatures; RS256 for oidc, all asymmetric ones for jwt."),
-    "jwt_validation_pubkeys": StringList("The keys themselves, as PEM."),
-    "namespace_in_state": Bool("Taken and shown; there are no namespaces."),
-    "oidc_client_id": Text("Who we are to the provider."),
-    "oidc_client_secret": Text("How we prove it.", secret=True),
-    "oidc_discovery_ca_pem": Text("Certificate authority of oidc_discovery_url; the system's unless it is given."),
-    "oidc_discovery_url": Text("The provider's address, without /.well-known."),
-    "oidc_response_mode": Text("query or form_post."),
-    "oidc_response_types": StringList("code, id_token or both."),
+    "jwks_url": Text("URL of the JWKS with the signing keys."),
+    "jwt_supported_algs": StringList(
+        "Allowed signing algorithms. Default: RS256 for oidc, all asymmetric ones for jwt."
+    ),
+    "jwt_validation_pubkeys": StringList("Public keys that verify signatures, in PEM."),
+    "namespace_in_state": Bool("Accepted for compatibility; it has no effect."),
+    "oidc_client_id": Text("OAuth client ID."),
+    "oidc_client_secret": Text("OAuth client secret.", secret=True),
+    "oidc_discovery_ca_pem": Text("CA certificates for oidc_discovery_url, in PEM. Default: the system's."),
+    "oidc_discovery_url": Text("The provider's issuer URL, without /.well-known."),
+    "oidc_response_mode": Text("OAuth response mode: query or form_post."),
+    "oidc_response_types": StringList("OAuth response types: code, id_token or both."),
     "provider_config": Map("Settings of one provider: provider is azure, gsuite, ibmisam or secureauth."),
     "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
 }
@@ -167,5 +171,5 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     write=write,
     answer={"unsupported_critical_cert_extensions": StringList("Always empty.")},
-    help="Configure where keys come from.",
+    help="Configure the source of signing keys and the OIDC client.",
 )

@@ -60,7 +60,7 @@ class SignedToken:
             self._parts = jws.extract_compact(text.encode(), registry=_READING)
             key_id = self._parts.headers().get("kid")
         except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
-            raise BadRequest("error validating token: it is no signed token") from None
+            raise BadRequest("error validating token: it is not a signed JWT") from None
         self.key_id: str = key_id if isinstance(key_id, str) else ""
 
     def verify_claims(self, keys: Iterable[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
@@ -72,7 +72,7 @@ class SignedToken:
         try:
             return msgspec.json.decode(self._parts.payload, type=dict[str, Any])
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            raise BadRequest("error validating token: its claims are no JSON object") from None
+            raise BadRequest("error validating token: its claims are not a JSON object") from None
 
     def has_known_key_id(self, keys: Iterable[Key]) -> bool:
         """Return whether the token's key ID matches one of these keys. If not, the keys may be outdated."""
@@ -96,14 +96,14 @@ def load_pem_key(text: str) -> Key:
         return ECKey.import_key(public)
     if isinstance(public, ed25519.Ed25519PublicKey):
         return OKPKey.import_key(public)
-    raise ValueError("no key that signs tokens")
+    raise ValueError("not a supported signing key")
 
 
 def parse_jwks(document: object) -> tuple[Key, ...]:
     """Return the signing keys of a JWK set (RFC 7517, section 5). Raise ValueError if the document is not one."""
     listed = document.get("keys") if isinstance(document, Mapping) else None
     if not isinstance(listed, list) or len(listed) > KEYS_MAX:
-        raise ValueError("no set of keys")
+        raise ValueError("not a JWKS")
     return tuple(key for entry in listed if (key := _import_jwk(entry)) is not None)
 
 

@@ -36,7 +36,7 @@ async def renew(engine: JWTEngine, request: Request) -> Response | None:
     token = request.auth
     role = None if token is None else engine.get_role(token.meta.get("role", ""))
     if token is None or role is None:
-        raise BadRequest("failed to renew entry: the role does not exist any more")
+        raise BadRequest("failed to renew entry: the role no longer exists")
     return Response(login=Renewal(token=role.token))
 
 
@@ -44,14 +44,14 @@ PATHS = (
     Path(
         "login",
         fields={
-            "jwt": Text("The signed token.", secret=True),
+            "jwt": Text("The signed JWT.", secret=True),
             "distributed_claim_access_token": Text(
                 "Access token for the user's groups in Microsoft Graph.", secret=True
             ),
-            "role": Text("The role to log in with; the mount's default unless it is given."),
+            "role": Text("Role to log in with. Default: the mount's default_role."),
         },
         update=login,
         unauthenticated=True,
-        help="Log in with a signed token.",
+        help="Log in with a JWT.",
     ),
 )

@@ -169,9 +169,9 @@ async def _verify_id_token(
     metadata = await issuer.metadata.get()
     claims.validate_claims(found, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
     if role.bound_audiences and not set(role.bound_audiences) & set(claims.read_audiences(found)):
-        raise BadRequest(f"{UNVERIFIED} The audience is none of the role's.")
+        raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
     if found.get("azp", client) != client:
-        raise BadRequest(f"{UNVERIFIED} The token was made for another client.")
+        raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
     if not hmac.compare_digest(str(found.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
     claims.check_auth_age(found, role, now)
@@ -192,25 +192,25 @@ async def run_periodic_cleanup(engine: JWTEngine) -> None:
 
 
 _STATE_FIELDS: Final[dict[str, Field]] = {
-    "state": Text("The state of the authorization URL.", secret=True),
+    "state": Text("The state parameter of the authorization URL.", secret=True),
     "code": Text("The provider's authorization code.", secret=True),
-    "id_token": Text("The provider's ID token, where it sends one at once.", secret=True),
-    "client_nonce": Text("What auth_url was given as client_nonce.", secret=True),
-    "nonce": Text("Passed over: some clients send the nonce of the authorization URL."),
+    "id_token": Text("The provider's ID token, in the implicit flow.", secret=True),
+    "client_nonce": Text("The client_nonce that was passed to auth_url.", secret=True),
+    "nonce": Text("Ignored: some clients send the nonce of the authorization URL."),
 }
 
 PATHS = (
     Path(
         "oidc/auth_url",
         fields={
-            "role": Text("The role to log in with; the mount's default unless it is given."),
-            "redirect_uri": Text("Where the provider sends the browser back to; one of the role's."),
-            "client_nonce": Text("A secret of the client, which must come back with the callback.", secret=True),
+            "role": Text("Role to log in with. Default: the mount's default_role."),
+            "redirect_uri": Text("URI to which the provider redirects the browser; must be allowed by the role."),
+            "client_nonce": Text("Secret of the client, which the callback must present too.", secret=True),
         },
         update=create_auth_url,
         unauthenticated=True,
         where=Where.ANY,
-        help="Get the address at which a user logs in.",
+        help="Get the authorization URL that starts an OIDC login.",
     ),
     # An authorization code can be exchanged only once, so the node that exchanges it must be able to write.
     Path(
@@ -220,7 +220,7 @@ PATHS = (
         unauthenticated=True,
         where=Where.ACTIVE,
         side_effects=True,
-        help="Finish a login with what the provider sent back.",
+        help="Complete an OIDC login with the provider's response.",
     ),
     Path(
         "oidc/callback",
@@ -229,6 +229,6 @@ PATHS = (
         unauthenticated=True,
         where=Where.ACTIVE,
         side_effects=True,
-        help="Finish a login with what the provider sent back.",
+        help="Complete an OIDC login with the provider's response.",
     ),
 )

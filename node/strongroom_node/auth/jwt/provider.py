@@ -52,13 +52,13 @@ class ProviderClient:
         try:
             metadata = msgspec.convert(found, DiscoveryDocument)
         except msgspec.ValidationError:
-            raise WebFailed("the answer is no provider's document") from None
+            raise WebFailed("the response is not a discovery document") from None
         if metadata.issuer.rstrip("/") != self._config.oidc_discovery_url.rstrip("/"):
-            raise WebFailed("the provider calls itself by another address than the configuration")
+            raise WebFailed("the issuer in the discovery document does not match the configuration")
         if self._config.oidc_client_id and not (
             metadata.token_endpoint and metadata.authorization_endpoint.startswith(("https://", "http://"))
         ):
-            raise WebFailed("the provider names no address at which users log in")
+            raise WebFailed("the discovery document has no authorization endpoint")
         return metadata
 
     async def fetch_keys(self) -> tuple[Key, ...]:
@@ -67,7 +67,7 @@ class ProviderClient:
         try:
             return parse_jwks(await self._fetch_json("GET", url))
         except ValueError:
-            raise WebFailed("the answer is no set of keys") from None
+            raise WebFailed("the response is not a JWKS") from None
 
     async def exchange_code(
         self, metadata: DiscoveryDocument, code: str, redirect_uri: str, verifier: str
@@ -115,7 +115,7 @@ async def request_json(
     """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
     response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
     if response.status != _OK:
-        raise WebFailed(f"the provider answered with status {response.status}{_format_error_code(response.body)}")
+        raise WebFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:

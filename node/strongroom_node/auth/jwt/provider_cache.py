@@ -49,7 +49,7 @@ class ProviderCache(Generic[T]):
                     await self._refresh()
         known = self._get_usable_response()
         if known is None:
-            raise UpstreamFailed(f"the provider cannot be asked: {self._failure}")
+            raise UpstreamFailed(f"the request to the provider failed: {self._failure}")
         return known
 
     def _get_usable_response(self) -> T | None:

@@ -18,23 +18,23 @@ VERBOSE: Final = (
     "information may be present in OIDC responses."
 )
 
-_LEEWAY: Final = "Seconds a token lives {}; 0 for 150, negative for none."
+_LEEWAY: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
 _FIELDS: Final[dict[str, Field]] = {
-    "allowed_redirect_uris": StringList("Where the provider may send browsers back to; of loopback any port will do."),
-    "bound_audiences": StringList("The token must be meant for one of these."),
+    "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port."),
+    "bound_audiences": StringList("Allowed values of the aud claim; at least one must match."),
     "bound_claims": Map("Claims, by name or JSON pointer, and the value or list of values that each must have."),
-    "bound_claims_type": Text("string, or glob to have * in the values stand for anything.", default="string"),
-    "bound_subject": Text("The token must be about this subject."),
-    "claim_mappings": KeyValue("Claims that are copied to the token's metadata, and under which names."),
-    "clock_skew_leeway": SignedDuration("By how much clocks may differ; 0 for 60 seconds, negative for none."),
-    "expiration_leeway": SignedDuration(_LEEWAY.format("after its beginning if it names no end")),
+    "bound_claims_type": Text("string, or glob to treat * in the values as a wildcard.", default="string"),
+    "bound_subject": Text("Required value of the sub claim."),
+    "claim_mappings": KeyValue("Map from claims to the metadata keys that they are copied to."),
+    "clock_skew_leeway": SignedDuration("Allowed clock skew; 0 for 60 seconds, negative for none."),
+    "expiration_leeway": SignedDuration(_LEEWAY.format("after its start if it has no exp claim")),
     "groups_claim": Text("The claim with the names of the user's groups."),
-    "max_age": Duration("How long ago the user may have proved to the provider who they are; 0 for any time."),
-    "not_before_leeway": SignedDuration(_LEEWAY.format("before its end if it names no beginning")),
-    "oidc_scopes": StringList("What is asked of the provider beside openid."),
-    "user_claim": Text("The claim that names the user."),
+    "max_age": Duration("Maximum time since the user authenticated with the provider; 0 for no limit."),
+    "not_before_leeway": SignedDuration(_LEEWAY.format("before its expiry if it has no start time")),
+    "oidc_scopes": StringList("Scopes to request in addition to openid."),
+    "user_claim": Text("The claim that identifies the user."),
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
-    "verbose_oidc_logging": Bool("Log the names of the claims that arrive, at level debug."),
+    "verbose_oidc_logging": Bool("Log the names of received claims at debug level."),
 }
 """The role fields that are stored as provided. Empty lists and maps are returned as null."""
 
@@ -63,7 +63,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
         raise BadRequest("a user claim must be defined on the role")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token))
     if role.role_type not in {"jwt", "oidc"}:
-        raise BadRequest("invalid 'role_type': it is jwt or oidc")
+        raise BadRequest("invalid 'role_type': must be jwt or oidc")
     if role.role_type == "oidc" and not role.allowed_redirect_uris:
         raise BadRequest("'allowed_redirect_uris' must be set if 'role_type' is 'oidc' or unspecified.")
     if role.role_type == "jwt" and not (
@@ -76,7 +76,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
 
 def _check_claims(role: Role) -> None:
     if role.bound_claims_type not in {"string", "glob"}:
-        raise BadRequest("invalid 'bound_claims_type': it is string or glob")
+        raise BadRequest("invalid 'bound_claims_type': must be string or glob")
     for name, bound in role.bound_claims.items():
         values = bound if isinstance(bound, list) else [bound]
         kinds = str if role.bound_claims_type == "glob" else str | int | float
@@ -93,7 +93,7 @@ PATHS = ROLES.paths(
     "role/{name}",
     fields={
         "name": Name("Name of the role; not case-sensitive."),
-        "role_type": Text("jwt or oidc; every write that does not say makes it oidc."),
+        "role_type": Text("jwt or oidc. A write that omits this field resets it to oidc."),
         **_FIELDS,
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,

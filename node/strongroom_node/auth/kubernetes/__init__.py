@@ -6,12 +6,12 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="kubernetes",
-    summary="Logs pods in with the token of their service account.",
+    summary="Authenticates pods with their service account token.",
     make=KubernetesEngine,
     paths=(*config.PATHS, *roles.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login",
     role_of_login=login.resolve_login_role,
     renew_login=login.renew,
-    help="The cluster's TokenReview API says whether a token is good; roles say which accounts get which policies.",
+    help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

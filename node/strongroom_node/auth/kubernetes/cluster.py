@@ -46,7 +46,7 @@ class KubernetesClient:
             message = f"the Kubernetes API denies {permission} to {self.bearer_source}"
             raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
         if answer.status not in {200, 201}:
-            raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
+            raise UpstreamFailed(f"the Kubernetes API returned status {answer.status}")
         return answer.body
 
     async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
@@ -57,7 +57,7 @@ class KubernetesClient:
         try:
             return await web.send_request(method, self.base + path, headers=headers, body=body, tls=self.tls)
         except web.WebFailed as error:
-            raise UpstreamFailed(f"the Kubernetes API does not answer: {error}") from error
+            raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
 
 
 def connect(config: Config, caller: str) -> KubernetesClient:
@@ -71,7 +71,7 @@ def connect(config: Config, caller: str) -> KubernetesClient:
         try:
             tls = get_tls_context(ca_cert)
         except ValueError as error:
-            raise UpstreamFailed("kubernetes_ca_cert holds no certificate") from error
+            raise UpstreamFailed("kubernetes_ca_cert contains no certificate") from error
     source = "token_reviewer_jwt" if config.reviewer.strip() else "the service account of this node's pod"
     return KubernetesClient(base, bearer or caller, source if bearer else _CALLER, tls)
 
@@ -157,7 +157,7 @@ async def has_account(cluster: KubernetesClient, namespace: str, name: str, uid:
     if answer.status == 404:
         return False
     if answer.status != 200:
-        raise UpstreamFailed(f"the Kubernetes API answers with status {answer.status}")
+        raise UpstreamFailed(f"the Kubernetes API returned status {answer.status}")
     return _decode_response(answer.body, _Resource).metadata.uid == uid
 
 
@@ -165,4 +165,4 @@ def _decode_response(body: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=kind)
     except (msgspec.DecodeError, RecursionError):
-        raise UpstreamFailed("the Kubernetes API answers what it should not") from None
+        raise UpstreamFailed("the Kubernetes API returned an unexpected response") from None

@@ -68,11 +68,11 @@ PATHS = CONFIG.paths(
         "kubernetes_host": Text("Host, host:port or URL of the cluster's API.", required=True),
         "kubernetes_ca_cert": Text("CA certificates of the API, in PEM. Default: the pod's CA, else the system's."),
         "token_reviewer_jwt": Text(
-            "Token for the TokenReview API; the pod's own if not given, else the token that logs in.", secret=True
+            "Token for the TokenReview API. Default: the pod's own, else the token of the login.", secret=True
         ),
         "pem_keys": StringList("Public keys or certificates in PEM; one of them must have signed a token."),
         "issuer": Text("Issuer that tokens must have.", deprecated=True),
-        "disable_iss_validation": Bool("Take tokens of any issuer.", default=True, deprecated=True),
+        "disable_iss_validation": Bool("Accept tokens from any issuer.", default=True, deprecated=True),
         "disable_local_ca_jwt": Bool("Never use the token and certificates of the pod this node runs in."),
         "use_annotations_as_alias_metadata": Bool(
             "Copy a service account's vault.hashicorp.com/alias-metadata-* annotations to its alias."
@@ -81,5 +81,5 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     decide=_build_config,
     setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
-    help="Configure how to reach the cluster's API.",
+    help="Configure the connection to the Kubernetes API.",
 )

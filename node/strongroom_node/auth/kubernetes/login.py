@@ -99,7 +99,7 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     """
     role = engine.get_role(str(request.secret_data.get("role", "")))
     if role is None or request.auth is None:
-        raise BadRequest("failed to renew entry: the role does not exist any more")
+        raise BadRequest("failed to renew entry: the role no longer exists")
     config = engine.get_config()
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
@@ -120,7 +120,7 @@ async def _verify_account(
     namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
     exists = await has_account(cluster, namespace, name, uid)
     if exists is False:
-        raise PermissionDenied("the service account does not exist any more")
+        raise PermissionDenied("the service account no longer exists")
     if exists is None and token and (account := revalidate_token(token, now)) is not None:
         await review_token(cluster, token, account, role.audience)
 

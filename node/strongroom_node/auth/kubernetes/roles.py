@@ -63,11 +63,11 @@ PATHS = ROLES.paths(
         "bound_service_account_names": StringList('Service accounts that may log in; "*" for all.'),
         "bound_service_account_namespaces": StringList('Namespaces whose accounts may log in; "*" for all.'),
         "bound_service_account_namespace_selector": Text(
-            "Label selector in JSON or YAML for further namespaces whose accounts may log in."
+            "Label selector in JSON or YAML for additional namespaces whose accounts may log in."
         ),
         "audience": Text("Audience that tokens must have."),
         "alias_name_source": Text(
-            f"What entities know an account by: {UID}, or {NAME} for its namespace and name.", default=UID
+            f"Source of the alias name: {UID}, or {NAME} for the namespace and name.", default=UID
         ),
         **TOKEN_FIELDS,
         **REPLACED_FIELDS,
@@ -75,6 +75,6 @@ PATHS = ROLES.paths(
     describe=_describe_role,
     decide=_update_role,
     has_create=True,
-    help="Manage roles, which say what service accounts get.",
+    help="Manage roles, which map service accounts to policies.",
     list_help="List roles.",
 )

@@ -28,7 +28,7 @@ class LabelRequirement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def __post_init__(self) -> None:
         """Require values for set operators, and reject them for the other operators."""
         if bool(self.values) != (self.operator in _OF_SETS):
-            raise ValueError(f"values do not fit the operator {self.operator}")
+            raise ValueError(f"invalid values for the operator {self.operator}")
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the labels meet the requirement. A missing label is not in any set of values."""
@@ -53,7 +53,7 @@ class LabelSelector(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ren
 def parse_selector(text: str) -> LabelSelector:
     """Parse a selector in JSON or YAML. Raise ValueError if it is invalid."""
     if len(text) > SELECTOR_CHARACTERS_MAX or _NEVER_IN_LABELS.intersection(text):
-        raise ValueError("no label selector")
+        raise ValueError("not a label selector")
     try:
         return msgspec.convert(yaml.safe_load(text), LabelSelector)
     except (yaml.YAMLError, RecursionError) as error:

@@ -6,12 +6,12 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="ldap",
-    summary="Logs in with a name and password of an LDAP directory.",
+    summary="Authenticates users with their LDAP username and password.",
     make=LDAPEngine,
     paths=(*config.PATHS, *rotation.PATHS, *mappings.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
     alias_of_login=login.resolve_login_alias,
     renew_login=login.renew,
-    help="The directory checks passwords and knows the groups; policies are given to groups and people here.",
+    help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

@@ -44,7 +44,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
         try:
             msgspec.structs.replace(config.settings, url=config.rotation_url).addresses()
         except ValueError:
-            raise BadRequest("rotation_url must be an address like ldap://host:389 or ldaps://host") from None
+            raise BadRequest("rotation_url must be a URL such as ldap://host:389 or ldaps://host") from None
     return msgspec.structs.replace(config, next_bindpass="") if request.has("bindpass") else config
 
 
@@ -61,5 +61,5 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     write=write,
     answer=SCHEDULED_ROTATION_FIELDS,
-    help="Configure the directory and what its people get.",
+    help="Configure the LDAP connection and the token parameters.",
 )

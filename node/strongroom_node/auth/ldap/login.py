@@ -58,7 +58,7 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     username = "" if token is None else token.meta.get("username", "")
     password = str(request.secret_data.get(_PASSWORD, ""))
     if token is None or not username or not password:
-        raise BadRequest("failed to renew entry: the token does not come from a login here")
+        raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     person = await _authenticate(engine, username, password)
     groups, mapped = _resolve_groups_and_mappings(engine, username, person)
     params = engine.get_config().token.adding(_collect_policies(mapped))
@@ -118,6 +118,6 @@ PATHS = (
         fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         update=login,
         unauthenticated=True,
-        help="Log in with a name and password of the directory.",
+        help="Log in with an LDAP username and password.",
     ),
 )

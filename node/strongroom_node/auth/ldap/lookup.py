@@ -206,7 +206,10 @@ async def _resolve_alias_names(
         name, before = (_build_bind_name(settings, each) for each in (lower_case(kept), username.lower()))
         return name, (*names, before) if before != name else tuple(names)
     if len(names) != 1:
-        raise BadRequest(f'the user has {len(names)} values of "{settings.userattr}"; username_as_alias does without')
+        raise BadRequest(
+            f'the user has {len(names)} values of "{settings.userattr}"; set username_as_alias to use the '
+            "username instead"
+        )
     if settings.userfilter == USER_FILTER:
         return names[0], ()
     # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.

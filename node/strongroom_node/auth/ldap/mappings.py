@@ -42,11 +42,11 @@ def _declare_mapping_paths(
 
     listed, one = records.paths(
         f"{url}/{{name+}}",
-        fields={"name": WrittenName(f"Name of the {what}, as the directory has it."), **fields},
+        fields={"name": WrittenName(f"Name of the {what} in the directory."), **fields},
         read=read,
         decide=_update_mapping,
-        help=f"What a {what} gets here.",
-        list_help=f"List the {what}s that get something here.",
+        help=f"Manage the policies of a {what}.",
+        list_help=f"List the {what}s that have a policy mapping.",
     )
     spelled: dict[str, Any] = {
         verb.value: partial(_handle_with_normalized_names, handler) for verb, handler in one.handlers.items()
@@ -54,11 +54,11 @@ def _declare_mapping_paths(
     return listed, replace(one, **spelled)
 
 
-_POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies that come with a login.")}
+_POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies granted at login.")}
 
 PATHS = (
     *_declare_mapping_paths(
-        "users", USERS, "user", {**_POLICIES, "groups": StringList("Groups beside those of the directory.")}
+        "users", USERS, "user", {**_POLICIES, "groups": StringList("Groups in addition to those from the directory.")}
     ),
     *_declare_mapping_paths("groups", GROUPS, "group", _POLICIES),
 )

@@ -24,7 +24,7 @@ async def rotate_root(engine: LDAPEngine, _request: Request) -> Response | None:
     succeeds. If the rotation is interrupted, one of the two is valid, and logins try both.
     """
     if engine.is_rotating:
-        raise BadRequest("another rotation is under way")
+        raise BadRequest("another rotation is in progress")
     engine.is_rotating = True
     config = engine.get_config()
     directory = Directory(msgspec.structs.replace(config.settings, url=config.rotation_url or config.settings.url))
@@ -62,7 +62,9 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
             raise
         await directory.run(lambda connection: connection.bind(account, made))
     except DirectoryFailed as error:
-        raise BadRequest(f"the password was not changed, or both are kept: {error}") from None
+        raise BadRequest(
+            f"the rotation failed; if the password may have changed, both passwords are stored: {error}"
+        ) from None
     await _store_passwords(engine, present, made, "")
 
 
@@ -71,12 +73,10 @@ async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_
     with engine.view.transaction() as tx:
         config = CONFIG.get(tx) or Config()
         if config.settings.bindpass != before:
-            raise BadRequest("another bindpass was configured meanwhile")
+            raise BadRequest("bindpass was modified concurrently")
         settings = msgspec.structs.replace(config.settings, bindpass=bindpass)
         CONFIG.put(tx, "", config, msgspec.structs.replace(config, settings=settings, next_bindpass=next_bindpass))
     await tx.commit()
 
 
-PATHS = (
-    Path("config/rotate-root", update=rotate_root, help="Change the password of binddn to one that nobody knows."),
-)
+PATHS = (Path("config/rotate-root", update=rotate_root, help="Rotate the password of binddn to a random one."),)

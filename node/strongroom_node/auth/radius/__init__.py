@@ -6,11 +6,11 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="radius",
-    summary="Logs in with a name and password of a RADIUS server.",
+    summary="Authenticates users against a RADIUS server.",
     make=RADIUSEngine,
     paths=(*config.PATHS, *users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
-    help="The server checks passwords; people get policies here, by name or all the same.",
+    help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",
 )

@@ -13,12 +13,12 @@ from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params, s
 _FIELDS: Final[dict[str, Field]] = {
     "host": Text("Name or address of the server."),
     "port": Int("Port of the server.", default=1812),
-    "secret": Text("What this node and the server share.", secret=True),
-    "unregistered_user_policies": StringList("Policies of people who are not registered here."),
-    "nas_port": Int("NAS-Port that the server is told.", default=10),
-    "nas_identifier": Text("NAS-Identifier that the server is told."),
-    "dial_timeout": Duration("How long the server's name may take to be found.", default=10),
-    "read_timeout": Duration("How long the server may take to answer.", default=10),
+    "secret": Text("Secret shared with the RADIUS server.", secret=True),
+    "unregistered_user_policies": StringList("Policies for users who are not registered in this mount."),
+    "nas_port": Int("NAS-Port attribute of requests.", default=10),
+    "nas_identifier": Text("NAS-Identifier attribute of requests."),
+    "dial_timeout": Duration("Timeout for resolving the server's name.", default=10),
+    "read_timeout": Duration("Timeout for the server's response.", default=10),
 }
 
 
@@ -38,7 +38,7 @@ def _update_config(before: Config | None, request: Request) -> Config:
     if not 0 < config.port < 1 << 16 or not 0 <= config.nas_port < 1 << 32:
         raise BadRequest("'port' or 'nas_port' is out of range")
     if len(config.nas_identifier.encode(errors="replace")) > NAME_BYTES_MAX:
-        raise BadRequest(f"'nas_identifier' has at most {NAME_BYTES_MAX} bytes")
+        raise BadRequest(f"'nas_identifier' must have at most {NAME_BYTES_MAX} bytes")
     return config
 
 
@@ -48,5 +48,5 @@ PATHS = CONFIG.paths(
     describe=Config.describe,
     decide=_update_config,
     has_create=True,
-    help="Configure the server and what its people get.",
+    help="Configure the RADIUS server and the token parameters.",
 )

@@ -42,7 +42,7 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
             answer = self._request.CreateReply(packet=data)
             is_signed = self._request.VerifyReply(answer, data, enforce_ma=True)
             if not is_signed and self._request.VerifyReply(answer, data):
-                self.refusal = "its answer has no Message-Authenticator (CVE-2024-3596)"
+                self.refusal = "its response has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
         if is_signed and not self.is_accepted.done():
@@ -75,7 +75,7 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
                 if answers.is_accepted.done():
                     return answers.is_accepted.result()
     except TimeoutError:
-        raise RADIUSTimeout(answers.refusal or "it did not answer in time") from None
+        raise RADIUSTimeout(answers.refusal or "the request timed out") from None
     finally:
         transport.close()
 

@@ -52,7 +52,7 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
     username = "" if token is None else token.meta.get("username", "")
     password = str(request.secret_data.get(_PASSWORD, ""))
     if token is None or not username or not password:
-        raise BadRequest("failed to renew entry: the token does not come from a login here")
+        raise BadRequest("failed to renew entry: the token was not issued by a login to this mount")
     config = await _verify_password(engine, username, password)
     params = config.token.adding(_resolve_policies(engine, config, username))
     require_same_policies(token, params)
@@ -73,7 +73,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
             raise CredentialsInvalid("access denied by the authentication server")
     except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
         _log.warning("no answer from the server", host=config.host, reason=str(error))
-        raise BadRequest("the authentication server did not answer") from None
+        raise BadRequest("the authentication server did not respond") from None
     finally:
         engine.waiting -= 1
     return _require_config(engine)  # reread, because it may have changed during the request
@@ -96,12 +96,12 @@ _FIELDS: Final[dict[str, Field]] = {
     "password": Text("Password of the user.", secret=True),
 }
 PATHS = (
-    Path("login", fields=_FIELDS, update=login, unauthenticated=True, help="Log in with a name and password."),
+    Path("login", fields=_FIELDS, update=login, unauthenticated=True, help="Log in with a username and password."),
     Path(
         "login/{urlusername+}",
         fields={**_FIELDS, "urlusername": Text("Name of the user, unless the body has one.")},
         update=login,
         unauthenticated=True,
-        help="Log in with a name and password.",
+        help="Log in with a username and password.",
     ),
 )

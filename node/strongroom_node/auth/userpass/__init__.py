@@ -6,12 +6,12 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="userpass",
-    summary="Logs in with a user name and a password.",
+    summary="Authenticates users with a username and password.",
     make=UserpassEngine,
     paths=(*users.PATHS, *login.PATHS),
     is_auth=True,
     login_path="login/{username}",
     alias_of_login=login.resolve_login_alias,
     renew_login=login.renew,
-    help="Users and their passwords are kept by this method itself. Names are not case-sensitive.",
+    help="This method stores users and their password hashes. Usernames are not case-sensitive.",
 )

@@ -65,7 +65,7 @@ async def renew(engine: UserpassEngine, request: Request) -> Response | None:
     token = request.auth
     user = None if token is None else engine.get_user(token.meta.get("username", ""))
     if token is None or user is None:
-        raise BadRequest("failed to renew entry: the user does not exist any more")
+        raise BadRequest("failed to renew entry: the user no longer exists")
     require_same_policies(token, user.token)
     return Response(login=Renewal(token=user.token))
 
@@ -81,6 +81,6 @@ PATHS = (
         fields={"username": Name("Name of the user."), "password": Text("Password of the user.", secret=True)},
         update=login,
         unauthenticated=True,
-        help="Log in with a user name and a password.",
+        help="Log in with a username and password.",
     ),
 )

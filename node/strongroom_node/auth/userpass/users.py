@@ -76,7 +76,7 @@ def _apply_token_params(user: User, request: Request) -> User:
 _USER_FIELD: Final[dict[str, Field]] = {"username": Name("Name of the user.")}
 _PASSWORD_FIELDS: Final[dict[str, Field]] = {
     "password": Text("Password of the user, at most 72 bytes.", secret=True, common=True),
-    "password_hash": Text("A bcrypt hash in place of the password.", secret=True),
+    "password_hash": Text("A bcrypt hash, instead of the password.", secret=True),
 }
 
 

@@ -9,12 +9,13 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="aws",
-    summary="Makes access keys of AWS that end by themselves.",
+    summary="Generates dynamic AWS credentials.",
     make=AWSSecretsEngine,
     paths=(*config.PATHS, *aws_rotation.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS),
     secrets=(USER, SESSION),
     tasks=(aws_rotation.TASK, static_roles.TASK),
     connections=lambda engine: () if ROOT.get(engine.view) is None else ("",),
-    help="With the keys of config/root the engine makes an IAM user for each lease, and removes it when that ends, or "
-    "asks AWS for a session, which ends by itself. A role says which of them, and what they may do.",
+    help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
+    "it when the lease expires, or requests temporary credentials from STS. A role selects the "
+    "credential type and its permissions.",
 )

@@ -38,7 +38,7 @@ def _update_root(before: RootConfig | None, request: Request) -> RootConfig:
         is_same_key = root.access_key == before.access_key
         root = msgspec.structs.replace(root, secret_key=before.secret_key if is_same_key else "")
     if bool(root.access_key) != bool(root.secret_key):
-        raise BadRequest("access_key and secret_key belong together")
+        raise BadRequest("access_key and secret_key must be provided together")
     check_endpoint("iam_endpoint", root.iam_endpoint)
     check_endpoint("sts_endpoint", root.sts_endpoint)
     for endpoint in root.sts_fallback_endpoints:
@@ -72,16 +72,16 @@ def _describe_lease(times: AWSLeaseConfig) -> dict[str, str]:
 
 
 _ROOT_FIELDS: Final = {
-    "access_key": Text("Access key that may make others; what AWS' SDK finds on the node if not given."),
-    "secret_key": Text("Its secret key.", secret=True),
-    "region": Text("Region; else that of the node's AWS_REGION, else us-east-1."),
-    "iam_endpoint": Text("Address of IAM, if not AWS' own."),
-    "sts_endpoint": Text("Address of STS, if not AWS' own."),
-    "sts_region": Text("Region of STS, if it is another one."),
-    "sts_fallback_endpoints": StringList("STS endpoints to try in turn if one fails.", max_items=FALLBACKS_MAX),
+    "access_key": Text("Access key with permission to create credentials. Default: the node's AWS credential chain."),
+    "secret_key": Text("Secret key that belongs to the access key.", secret=True),
+    "region": Text("AWS region. Default: the node's AWS_REGION, else us-east-1."),
+    "iam_endpoint": Text("Custom IAM endpoint."),
+    "sts_endpoint": Text("Custom STS endpoint."),
+    "sts_region": Text("Region of STS, if it differs from `region`."),
+    "sts_fallback_endpoints": StringList("Fallback STS endpoints, tried in order.", max_items=FALLBACKS_MAX),
     "sts_fallback_regions": StringList("Regions of these endpoints, in the same order.", max_items=FALLBACKS_MAX),
     "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
-    "username_template": Text("Template of the names of users and sessions."),
+    "username_template": Text("Template for the names of users and sessions."),
 }
 
 PATHS = (
@@ -91,16 +91,16 @@ PATHS = (
         describe=_describe_root,
         write=_write_root,
         setting=False,  # the access key can be written only together with its secret key
-        help="Configure the keys that make others.",
+        help="Configure the root credentials.",
     ),
     *LEASE.paths(
         "config/lease",
         fields={
-            "lease": Duration("How long users last."),
-            "lease_max": Duration("How long they last at most, with renewals."),
+            "lease": Duration("Default lease TTL of users."),
+            "lease_max": Duration("Maximum lease TTL, including renewals."),
         },
         describe=_describe_lease,
         decide=_parse_lease_times,
-        help="Configure how long users last.",
+        help="Configure the lease TTLs of users.",
     ),
 )

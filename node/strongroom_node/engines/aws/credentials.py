@@ -33,8 +33,8 @@ _FIELDS: Final = {
     "name": Text("Name of the role.", of="roles"),
     "role_arn": Text("Which AWS role to assume, if there are several."),
     "role_session_name": Text("Name of the session of an assumed role."),
-    "ttl": Duration("How long the session lasts; users last as long as config/lease says."),
-    "mfa_code": Text("Code of the role's second factor.", secret=True),
+    "ttl": Duration("TTL of STS credentials. IAM users use the TTL in config/lease."),
+    "mfa_code": Text("Code from the role's MFA device.", secret=True),
 }
 
 PATHS = tuple(

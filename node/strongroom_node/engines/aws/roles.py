@@ -58,7 +58,7 @@ def _build_role(before: Role | None, request: Request) -> Role:
 
 def _validate_role(role: Role) -> None:
     if role.permissions_boundary_arn and not _ARN.fullmatch(role.permissions_boundary_arn):
-        raise BadRequest(f"permissions_boundary_arn: {role.permissions_boundary_arn[:128]!r} is no ARN")
+        raise BadRequest(f"permissions_boundary_arn: {role.permissions_boundary_arn[:128]!r} is not an ARN")
     if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
         raise BadRequest('"default_sts_ttl" value must be less than or equal to "max_sts_ttl" value')
     if role.user_path and not _USER_PATH.fullmatch(role.user_path):
@@ -69,10 +69,10 @@ def compact_policy(document: str) -> str:
     """Remove a policy's whitespace, which counts toward AWS limits, and change nothing else. Raises BadRequest."""
     try:
         if not isinstance(msgspec.json.decode(document), dict):
-            raise BadRequest("cannot parse policy document: it is no JSON object")
+            raise BadRequest("cannot parse policy document: it is not a JSON object")
         return msgspec.json.format(document, indent=-1)
     except (ValueError, msgspec.DecodeError, RecursionError) as error:
-        raise BadRequest(f"cannot parse policy document: it is no JSON{_locate_error(document)}") from error
+        raise BadRequest(f"cannot parse policy document: it is not valid JSON{_locate_error(document)}") from error
 
 
 def _locate_error(document: str) -> str:
@@ -102,16 +102,16 @@ PATHS = ROLES.paths(
         "name": Text("Name of the role."),
         "credential_type": Text("iam_user, assumed_role, federation_token or session_token.", required=True),
         "role_arns": StringList("AWS roles that may be assumed."),
-        "policy_arns": StringList("Policies of AWS that users get, or that limit what a session may do."),
+        "policy_arns": StringList("Managed policies to attach to users, or to limit a session's permissions."),
         "policy_document": Text("An inline policy in JSON.", max_length=POLICY_CHARACTERS_MAX),
-        "iam_groups": StringList("Groups that users are put into, or whose policies a session gets."),
+        "iam_groups": StringList("IAM groups that users are added to, or whose policies apply to a session."),
         "iam_tags": KeyValue("Tags of users."),
-        "default_sts_ttl": Duration("How long sessions last if the caller does not say."),
-        "max_sts_ttl": Duration("How long they last at most."),
-        "user_path": Text("Path of users in IAM, / if not given."),
-        "permissions_boundary_arn": Text("The policy that bounds what users may do."),
-        "mfa_serial_number": Text("The device whose code callers send as mfa_code."),
-        "external_id": Text("External id that assuming the role needs."),
+        "default_sts_ttl": Duration("Default TTL of STS credentials."),
+        "max_sts_ttl": Duration("Maximum TTL of STS credentials."),
+        "user_path": Text("IAM path of users. Default: /."),
+        "permissions_boundary_arn": Text("ARN of the permissions boundary for users."),
+        "mfa_serial_number": Text("ARN of the MFA device whose code callers send as mfa_code."),
+        "external_id": Text("External ID for assuming the role."),
         "session_tags": KeyValue("Tags of sessions."),
         "policy": Unsupported("it is the form of Vault before 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("it is the form of Vault before 0.11; use role_arns or policy_arns", deprecated=True),

@@ -27,7 +27,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     ttl = request.fields.get("ttl") or role.default_sts_ttl or DURATION_DEFAULT_SECONDS
     ttl = min(ttl, role.max_sts_ttl or ttl)
     if ttl < DURATION_SECONDS_MIN:
-        raise BadRequest(f"AWS makes no session that is shorter than {DURATION_SECONDS_MIN} seconds")
+        raise BadRequest(f"AWS requires a session duration of at least {DURATION_SECONDS_MIN} seconds")
     intent = engine.system.intend(request, Secret(SESSION.name, ttl=ttl, renewable=False))
     seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
     try:
@@ -52,7 +52,8 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     response = await intent.settle(shown | ({"arn": arn} if arn else {}))
     if intent.ttl < DURATION_SECONDS_MIN:
         response.warn(
-            f"these keys outlast their lease: AWS makes no session that is shorter than {DURATION_SECONDS_MIN} seconds"
+            "these credentials outlast their lease: AWS requires a session duration of at least "
+            f"{DURATION_SECONDS_MIN} seconds"
         )
     return response
 

@@ -190,7 +190,7 @@ async def _read_key(engine: AWSSecretsEngine, request: Request) -> Response | No
     if role is None:
         return None
     if not role.access_key:
-        raise Unavailable("the first key of this role is still to be made")
+        raise Unavailable("the first key of this role has not been created yet")
     expiration = format_micros(micros(role.changed_at + role.rotation_period))
     return Response(data={"access_key": role.access_key, "secret_key": role.secret_key, "expiration": expiration})
 
@@ -207,20 +207,22 @@ PATHS = (
         fields={
             "name": Text("Name of the role."),
             "username": Text("The IAM user whose keys are rotated.", required=True),
-            "rotation_period": Duration("How long after each other.", required=True),
-            "keys": Int("How many keys the user may have: 2, or 1 if the old key has to end first.", default=KEYS_MAX),
+            "rotation_period": Duration("Time between rotations.", required=True),
+            "keys": Int(
+                "Maximum number of keys: 2, or 1 to delete the old key before creating the new one.", default=KEYS_MAX
+            ),
         },
         write=_write,
         delete=_delete,
         describe=_describe,
-        help="Manage users whose keys are rotated.",
-        list_help="List these users' roles.",
+        help="Manage static roles, whose access keys are rotated.",
+        list_help="List static roles.",
     ),
     Path(
         "static-creds/{name}",
         read=_read_key,
         answer={"access_key": Text("ID of the access key."), "secret_key": Text("The secret access key.", secret=True)},
         fields={"name": Text("Name of the static role.", of="static-roles")},
-        help="Read the newest key of a static role.",
+        help="Read the current key of a static role.",
     ),
 )

@@ -47,7 +47,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     template = engine.get_root_config().username_template
     if template and len({render_name(template, "name", name, IAM, now) for now in (0.0, 1.0)}) == 1:
         # Revoking one lease would delete the user of another.
-        raise BadRequest("username_template makes the same name each time; an IAM user needs (random 20)")
+        raise BadRequest("username_template generates the same name each time; add (random 20)")
     user = engine.generate_name(request, name, IAM)
     times = LEASE.get(engine.view) or AWSLeaseConfig()
     made_at = engine.system.now()
@@ -152,7 +152,7 @@ async def _delete_user(engine: AWSSecretsEngine, user: str, made_at: float) -> N
         await _delete_own_credentials(engine, user)
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
     if not is_deleted and engine.system.now() < made_at + PROPAGATION_SECONDS_MAX:
-        raise Unavailable("AWS may not show the new user yet")
+        raise Unavailable("the new user may not have propagated within AWS yet")
 
 
 async def _delete_own_credentials(engine: AWSSecretsEngine, user: str) -> None:

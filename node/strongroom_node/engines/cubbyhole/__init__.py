@@ -74,7 +74,7 @@ def _get_path(request: Request) -> str:
     return str(request.fields.get("path") or "")
 
 
-_PATH_PATTERN: Final[dict[str, Field]] = {"path": MountPath("Where the object lies in the token's storage.")}
+_PATH_PATTERN: Final[dict[str, Field]] = {"path": MountPath("Path of the secret in the token's storage.")}
 _ANY: Final[dict[str, Field]] = {name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()}
 """The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
 
@@ -98,5 +98,6 @@ ENGINE = EngineType(
     make=CubbyholeEngine,
     paths=PATHS,
     built_in_mount_only=True,
-    help="The cubbyhole secret backend is a per-token private storage. When the token ends its storage is removed.",
+    help="The cubbyhole secret backend is a per-token private storage. It is deleted when the token "
+    "expires or is revoked.",
 )

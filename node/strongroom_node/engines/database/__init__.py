@@ -7,13 +7,13 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="database",
-    summary="Makes users of databases that end by themselves.",
+    summary="Generates dynamic database credentials.",
     make=DatabaseEngine,
     paths=(*connections.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS, *root.PATHS, *unleased.PATHS),
     tasks=(static_roles.ROTATE, root.ROTATE),
     secrets=(credentials.USER,),
     connections=lambda engine: CONFIGS.names(engine.view),
     periodic=DatabaseEngine.close_idle_sessions,
-    help="A program asks for a user of a database, with a password, instead of keeping one. The user is removed with "
-    "its lease. Passwords of users that exist already can be changed regularly.",
+    help="Applications request a database user and password instead of storing one. The user is deleted "
+    "when its lease expires. Static roles rotate the passwords of existing users.",
 )

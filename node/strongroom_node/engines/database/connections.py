@@ -37,31 +37,31 @@ from strongroom_node.sdk.rotation import Account, Passwords
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
     "plugin_name": Text(
-        "Kind of the database, such as postgresql-database-plugin.", of="/sys/plugins/catalog/database"
+        "Name of the database plugin, such as postgresql-database-plugin.", of="/sys/plugins/catalog/database"
     ),
-    "connection_url": Text("Where it is, with {{username}} and {{password}} in it.", common=True),
-    "username": Text("User that makes the others.", common=True),
-    "password": Text("Password of that user.", secret=True, common=True),
-    "allowed_roles": StringList(
-        "Roles that may use the connection; * stands for any characters. None if not given.", common=True
+    "connection_url": Text("Connection URL, with the placeholders {{username}} and {{password}}.", common=True),
+    "username": Text("Root user, which creates the other users.", common=True),
+    "password": Text("Password of the root user.", secret=True, common=True),
+    "allowed_roles": StringList("Roles that may use the connection; * is a wildcard. Default: none.", common=True),
+    "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
+    "password_policy": Text("Password policy for generated passwords."),
+    "username_template": Text("Template for generated usernames."),
+    "root_rotation_statements": StatementsField("Statements that rotate the root user's password."),
+    "tls_ca": Text("CA certificates that verify the database server, in PEM."),
+    "tls_certificate": Text("Client certificate, in PEM."),
+    "private_key": Text("Private key of the client certificate, in PEM.", secret=True),
+    "tls_certificate_key": Text("Client certificate and private key in one PEM bundle, for MySQL.", secret=True),
+    "tls_server_name": Text("Name to verify in a MySQL server's certificate. Default: its host."),
+    "tls_skip_verify": Bool("Whether to skip verification of a MySQL server's certificate, even with tls_ca."),
+    "password_authentication": Text(
+        "`password` to send passwords in plaintext, even if the database stores SCRAM verifiers."
     ),
-    "verify_connection": Bool("Whether to log in before anything is stored.", default=True),
-    "password_policy": Text("Policy by which passwords are made."),
-    "username_template": Text("Template of the names of users."),
-    "root_rotation_statements": StatementsField("Statements that change the password of the connection's own user."),
-    "tls_ca": Text("Certificates of authorities that the database is trusted by, in PEM."),
-    "tls_certificate": Text("Certificate to show, in PEM."),
-    "private_key": Text("Key of that certificate, in PEM.", secret=True),
-    "tls_certificate_key": Text("Both in one text, as it is given for MySQL.", secret=True),
-    "tls_server_name": Text("Name that the certificate of a MySQL server has, if not that of its host."),
-    "tls_skip_verify": Bool("Whether to take any certificate of a MySQL server in spite of tls_ca."),
-    "password_authentication": Text("`password` to send passwords as they are, even if the database keeps verifiers."),
     "reassign_to": Text("Role that gets the objects of revoked users; if empty, they stay with the locked user."),
     "end_sessions": Bool("Whether revocation terminates all of a user's sessions, even those without privileges."),
     "moved_from": StringList("Former servers, as host:port. Their users count as revoked if this server lacks them."),
-    "rotation_period": Duration("Time between changes of the password."),
-    "rotation_schedule": Text("Times of these changes instead, as a cron line in UTC."),
-    "rotation_window": Duration("For how long after each of these times it may be changed."),
+    "rotation_period": Duration("Time between rotations of the root password."),
+    "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
+    "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "disable_automated_rotation": Bool("Whether to suspend rotation_period and rotation_schedule."),
     "skip_static_role_import_rotation": Bool("Default of skip_import_rotation for the connection's static roles."),
     "rotation_policy": Ignored("there are no rotation policies; a failed rotation is retried until it succeeds"),
@@ -71,14 +71,14 @@ FIELDS: Final[Mapping[str, Field]] = {
     "service_account_json": Ignored("it is used only with auth_type=gcp_iam, which is not available", secret=True),
     "use_private_ip": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
     "use_psc": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
-    "hide_root": Bool("Whether `root-creds` never shows the password. Cannot be undone."),
-    "max_connection_lifetime": Duration("After how long a session is replaced; never if 0."),
-    "max_open_connections": Int("Taken, without effect: there is one session for changes."),
+    "hide_root": Bool("Whether `root-creds` never returns the password. Cannot be undone."),
+    "max_connection_lifetime": Duration("Maximum lifetime of a session; 0 for unlimited."),
+    "max_open_connections": Int("Accepted without effect: all changes use one session."),
     "max_idle_connections": Int("Taken, without effect."),
     "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
 
-REPLACED: Final = "rotate-root has replaced the password that was given last: only another one is taken"
+REPLACED: Final = "rotate-root has replaced the last provided password; provide a different one"
 
 _RESPONSE_FIELDS: Final = (
     "plugin_name",
@@ -131,7 +131,9 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
         config = replace(config, hide_root=True)
         is_stored = config.root.given.password == given.password
         if is_stored and plugin.parse_url(before.connection_url).address.hosts != url.address.hosts:
-            raise BadRequest("hide_root was set: give the password too, since the stored one is sent to no other host")
+            raise BadRequest(
+                "hide_root is set: provide the password too, because the stored one is never sent to another host"
+            )
     parse_statements(config.root_rotation_statements, plugin.dialect)
     generate_username(config.username_template, plugin, "display", "role", 0.0)
     return replace(config, connection_url=url.template)
@@ -160,7 +162,7 @@ def _split_certificate_and_key(request: Request) -> dict[str, str]:
     except ValueError:
         blocks = []
     if text and not blocks:
-        raise BadRequest("tls_certificate_key is a certificate and its key, in PEM")
+        raise BadRequest("tls_certificate_key must be a certificate and its key, in PEM")
     certificates = [encode_pem(*block) for block in blocks if block.label == "CERTIFICATE"]
     keys = [encode_pem(*block) for block in blocks if block.label != "CERTIFICATE"]
     return {"tls_certificate": "\n".join(certificates), "private_key": "\n".join(keys)} if text else {}
@@ -207,7 +209,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     await tx.commit()
     await engine.system.retry_removals(name)
     if request.get("connection_url", config.connection_url) != config.connection_url:
-        warnings.append("the password in connection_url is kept apart from it, and is not shown any more")
+        warnings.append("the password in connection_url is stored separately, and is not returned by reads")
     statements = parse_statements(config.root_rotation_statements, database.plugin.dialect)
     warnings += check_statements("root_rotation_statements", statements)
     if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:
@@ -248,7 +250,7 @@ async def _verify_connection(database: Database) -> None:
         reason = f"its certificate is not trusted: {error.verify_message}"
     except OSError as error:
         number = error.errno or 0
-        reason = os.strerror(number).lower() if number > 0 else str(error) or "no answer in time"
+        reason = os.strerror(number).lower() if number > 0 else str(error) or "the connection timed out"
     else:
         await session.close()
         return
@@ -305,7 +307,7 @@ PATHS = (
         "reset/{name}",
         update=_reset,
         fields={"name": Text("Name of the connection.", of="config")},
-        help="Log in to a database anew.",
+        help="Reset a database connection.",
     ),
-    Path("reload/{plugin_name}", update=_reload, help="Log in anew to all databases of a kind."),
+    Path("reload/{plugin_name}", update=_reload, help="Reset all connections that use a plugin."),
 )

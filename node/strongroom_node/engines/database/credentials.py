@@ -284,6 +284,6 @@ PATHS = (
         where=Where.ACTIVE,
         answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
-        help="Make a user of a database, which is removed with its lease.",
+        help="Generate a database user, which is deleted when its lease expires.",
     ),
 )

@@ -98,7 +98,9 @@ class Database:
                 async with asyncio.timeout_at(deadline):
                     await self._turn.acquire()
             except TimeoutError:
-                raise Unavailable(f"the database has too much to do: no turn within {seconds:.0f} s") from None
+                raise Unavailable(
+                    f"the database is busy: its session was not available within {seconds:.0f} s"
+                ) from None
         try:
             yield deadline
         except StatementRejected:
@@ -130,7 +132,7 @@ class Database:
                 pass  # the new session will report the cause
         session = await self._open_session(deadline)
         if not await self._run_operation("login", deadline, session.begin()):
-            raise SystemUnreachable("the database takes no writes")
+            raise SystemUnreachable("the database is read-only")
         return session
 
     async def _open_session(self, deadline: float) -> DatabaseSession:

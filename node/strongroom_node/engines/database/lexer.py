@@ -220,7 +220,7 @@ class _Scanner:
 
     def _consume_unterminated(self, token: re.Match[str]) -> int:
         if not self._depth:
-            raise StatementInvalid(f"a text that begins with {token[0]} has no end")
+            raise StatementInvalid(f"unterminated text that starts with {token[0]}")
         # The code may be in another language, in which this character opens nothing.
         self._add_content(self._text[token.start() :], token[0][-1], has_escapes=False)
         return len(self._text)

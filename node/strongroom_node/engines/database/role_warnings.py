@@ -17,8 +17,8 @@ _REASSIGN_OWNED_WARNING: Final = (
     "never reassign to an administrator"
 )
 _ACL_SIZE_WARNING: Final = (
-    "PostgreSQL notes each user in every table of GRANT ... ON ALL TABLES, and has room for some 2400 there: "
-    "grant to a group role once, and that role to the users"
+    "GRANT ... ON ALL TABLES adds each user to the ACL of every table, which holds about 2400 "
+    "entries: grant to a group role once, and that role to the users"
 )
 
 _ON_ALL: Final = re.compile(r"\bON\s+ALL\s+\w+\s+IN\s+SCHEMA\b", re.IGNORECASE)

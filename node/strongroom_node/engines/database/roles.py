@@ -33,16 +33,16 @@ FIELDS: Final = {
     "name": Text("Name of the role."),
     "db_name": Text("Name of the connection.", of="config"),
     "creation_statements": StatementsField(
-        "Statements that make a user, with {{name}}, {{password}} and {{expiration}}.", common=True
+        "Statements that create a user, with {{name}}, {{password}} and {{expiration}}.", common=True
     ),
-    "revocation_statements": StatementsField("Statements that remove it; the usual ones if not given."),
-    "renew_statements": StatementsField("Statements that give it a new end; the usual one if not given."),
+    "revocation_statements": StatementsField("Statements that revoke a user. Default: the plugin's."),
+    "renew_statements": StatementsField("Statements that extend a user's expiry. Default: the plugin's."),
     "rollback_statements": StatementsField(
-        "Statements that remove a user that was made in part, where there are no transactions."
+        "Statements that remove a partially created user, in databases without transactions."
     ),
-    "default_ttl": Duration("How long a user lasts.", common=True),
-    "max_ttl": Duration("How long it may last with renewals.", common=True),
-    "credential_type": Text("Kind of credentials: password.", default="password"),
+    "default_ttl": Duration("Default lease TTL of users.", common=True),
+    "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
+    "credential_type": Text("Type of credentials: password.", default="password"),
     "credential_config": KeyValue("For passwords: password_policy."),
     "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),
 }
@@ -56,7 +56,7 @@ def validate_credential_type(credential_type: str, config: dict[str, str]) -> No
         raise BadRequest(f'unsupported credential_type: "{credential_type}"')
     unknown = config.keys() - {"password_policy"}
     if unknown:
-        raise BadRequest(f"credential_config of a password has no {', '.join(sorted(unknown))}")
+        raise BadRequest(f"credential_config for passwords does not support {', '.join(sorted(unknown))}")
 
 
 def _build_role(before: Role | None, request: Request) -> Role:
@@ -126,6 +126,6 @@ PATHS = ROLES.paths(
     describe=describe_role,
     write=_write,
     has_create=True,
-    help="Manage the roles that users are made with.",
+    help="Manage roles for dynamic credentials.",
     list_help="List roles.",
 )

@@ -33,7 +33,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
             with engine.view.transaction() as tx:
                 current = CONFIGS.get(tx, name)
                 if current is None or current.root != before:
-                    raise Unavailable("the connection was changed meanwhile")
+                    raise Unavailable("the connection was modified concurrently")
                 CONFIGS.put(tx, name, current, current.with_rotation_step(after))
                 if not is_task:
                     now = engine.system.now()
@@ -95,7 +95,7 @@ PATHS = (
         "rotate-root/{name}",
         update=_rotate_now,
         fields={"name": Text("Name of the connection.", of="config")},
-        help="Change the password of a connection's own user.",
+        help="Rotate the password of a connection's root user.",
     ),
     Path(
         "root-creds/{name}",
@@ -105,6 +105,6 @@ PATHS = (
         answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         fields={"name": Text("Name of the connection.", of="config")},
         side_effects=True,
-        help="Show the password of a connection's own user, which changes an hour later.",
+        help="Read the password of a connection's root user. It is rotated an hour later.",
     ),
 )

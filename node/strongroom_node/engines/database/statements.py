@@ -75,7 +75,7 @@ class Statement:
         if isinstance(piece, DollarQuoted):
             body = "".join(self._render(inner, values, verifier) for inner in piece.pieces)
             if (body + piece.tag).index(piece.tag) < len(body):
-                raise StatementInvalid(f"a value inside {piece.tag} has these quotes in it: use a longer tag")
+                raise StatementInvalid(f"a value inside {piece.tag} contains this delimiter: use a longer tag")
             return piece.tag + body + piece.tag
         written = f"{{{{{piece.name}}}}}"
         if piece.name not in PLACEHOLDERS:
@@ -83,7 +83,7 @@ class Statement:
                 raise StatementInvalid(f"the unknown placeholder {written} would be the password: use {{{{password}}}}")
             return written  # such as an array literal
         if piece.name not in values:
-            raise StatementInvalid(f"there is no {written} in such a statement")
+            raise StatementInvalid(f"{written} is not available in this type of statement")
         if verifier and piece.name == "password" and (piece.is_role_password or _USER_COMMAND.match(self.command)):
             return self._escape(verifier, piece)
         return self._escape(values[piece.name], piece)
@@ -114,10 +114,10 @@ def quote_sql(value: str, quote: str) -> str:
 def parse_statements(texts: Sequence[str], dialect: Dialect) -> tuple[Statement, ...]:
     """Parse the value of a statements field. Raises StatementInvalid."""
     if len(texts) + sum(map(len, texts)) > CHARACTERS_MAX:
-        raise StatementInvalid(f"statements have at most {CHARACTERS_MAX} characters")
+        raise StatementInvalid(f"statements must have at most {CHARACTERS_MAX} characters")
     statements = _parse(tuple(texts), dialect)
     if len(statements) > STATEMENTS_MAX:
-        raise StatementInvalid(f"there are at most {STATEMENTS_MAX} statements")
+        raise StatementInvalid(f"at most {STATEMENTS_MAX} statements are allowed")
     return statements
 
 

@@ -35,16 +35,18 @@ from strongroom_node.sdk.timestamps import format_micros, micros
 FIELDS: Final = {
     "name": Text("Name of the role."),
     "db_name": Text("Name of the connection.", of="config"),
-    "username": Text("User whose password changes.", common=True),
-    "second_username": Text("Second user. The two take turns: what was read works until the rotation after the next."),
+    "username": Text("Existing user whose password is rotated.", common=True),
+    "second_username": Text(
+        "Second user. The two alternate, so credentials stay valid until the rotation after the next."
+    ),
     "rotation_period": Duration("Time between rotations.", common=True),
-    "rotation_schedule": Text("Times of rotations instead, as a cron line in UTC."),
-    "rotation_window": Duration("For how long after each of these times it may be done."),
-    "rotation_statements": StatementsField("Statements that change the password; the usual one if not given."),
-    "credential_type": Text("Kind of credentials: password.", default="password"),
+    "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
+    "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
+    "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's."),
+    "credential_type": Text("Type of credentials: password.", default="password"),
     "credential_config": KeyValue("For passwords: password_policy."),
-    "skip_import_rotation": Bool("Whether the first password is that of `password`, instead of a new one."),
-    "password": Text("Password that the user has now.", secret=True),
+    "skip_import_rotation": Bool("Whether to skip the initial rotation and start with `password`."),
+    "password": Text("Current password of the user.", secret=True),
     "self_managed_password": Unsupported(
         "users do not rotate their own passwords; give the connection a user that may change them", secret=True
     ),
@@ -82,7 +84,7 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
     """Raise RoleNotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
     require_allowed(name, config)
     if config.username in {role.username, role.second_username}:
-        raise BadRequest("the user of the connection itself cannot be that of a static role: see rotate-root")
+        raise BadRequest("the connection's root user cannot be the user of a static role: use rotate-root")
 
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -140,7 +142,10 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
     if first == second:
         return ""
     groups = ", ".join(sorted(first ^ second)[:GROUPS_LISTED_MAX])
-    return f"only one of {' and '.join(names)} is a member of {groups}: programs lose these rights by turns"
+    return (
+        f"only one of {' and '.join(names)} is a member of {groups}: applications lose these privileges "
+        "at every other rotation"
+    )
 
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -192,7 +197,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
             with engine.view.transaction() as tx:
                 current = STATIC.get(tx, name)
                 if current is None or current.passwords != before:
-                    raise Unavailable("the role was changed meanwhile")
+                    raise Unavailable("the role was modified concurrently")
                 changed = replace(current, passwords=after)
                 STATIC.put(tx, name, current, changed)
                 if not is_task:
@@ -285,7 +290,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     data = {"username": given.username, "password": given.password, "ttl": int(ttl), **_describe_rotation(role)}
     if not role.passwords.next or role.passwords.refusals or role.passwords.other is not None:
         return Response(data=data)
-    warning = "the password is being changed: if it is refused, use next_password or read again"
+    warning = "the password is being rotated: if it is rejected, use next_password or read again"
     return Response(data={**data, "next_password": role.passwords.next}, warnings=[warning])
 
 
@@ -308,7 +313,7 @@ PATHS = (
         delete=_delete,
         has_create=True,
         watchable=True,
-        help="Manage users whose passwords change regularly.",
+        help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
     ),
     Path(
@@ -329,6 +334,6 @@ PATHS = (
         "rotate-role/{name}",
         update=_rotate_now,
         fields={"name": Text("Name of the static role.", of="static-roles")},
-        help="Change the password of a static role now.",
+        help="Rotate the password of a static role now.",
     ),
 )

@@ -59,7 +59,7 @@ async def _remove(engine: DatabaseEngine, request: Request) -> Response | None:
         async with database.open_change() as ask:
             await ask("remove", lambda session: session.delete_users([removal]))
     elif not _is_orphaned(engine, connection, name):
-        raise BadRequest(f"{name} was not made here, or there is a lease for it")
+        raise BadRequest(f"{name} was not created by this mount, or still has a lease")
     with engine.view.transaction() as tx:
         delete_user_entries(tx, connection, [name])
     await tx.commit()
@@ -72,7 +72,7 @@ PATHS = (
         fields=PAGE_FIELDS,
         list=_list,
         where=Where.ACTIVE,
-        help="List users of a database that were made here, and that no lease knows.",
+        help="List database users that this mount created and that have no lease.",
     ),
-    Path("unleased/{connection}/{name+}", delete=_remove, help="Remove such a user."),
+    Path("unleased/{connection}/{name+}", delete=_remove, help="Revoke a user that has no lease."),
 )

@@ -37,7 +37,7 @@ def generate_username(
         raise BadRequest(f"unable to initialize username template: {error}") from None
     if not name or len(name.encode()) > plugin.username_max:
         raise BadRequest(
-            f"the username template makes a name of {len(name.encode())} bytes, and the database takes 1 to "
-            f"{plugin.username_max}: cut its parts with truncate, the random one last"
+            f"the username template generates a name of {len(name.encode())} bytes, but the database accepts "
+            f"1 to {plugin.username_max}: shorten its parts with truncate, the random one last"
         )
     return GeneratedUsername(name, name != another)

@@ -20,7 +20,7 @@ def declare_identity_engine(
     """
     return EngineType(
         name="identity",
-        summary="Entities, aliases and groups: who the callers are.",
+        summary="Manages the entities, aliases and groups that identify callers.",
         make=lambda context: IdentityEngine(context, store, mount_of, auth_types),
         paths=(
             *OIDC_PATHS,
@@ -34,5 +34,6 @@ def declare_identity_engine(
         ),
         periodic=run_periodic_work,
         built_in_mount_only=True,
-        help="A login makes an entity with an alias; operators give entities and groups names, metadata and policies.",
+        help="A login creates an entity with an alias. Operators assign names, metadata and policies to "
+        "entities and groups.",
     )

@@ -58,7 +58,7 @@ class IdentityEngine(Engine):
 def validate_name(name: str) -> str:
     """Return the name unchanged. Raise BadRequest if it is too long or not printable."""
     if len(name.encode("utf-8", "surrogatepass")) > NAME_BYTES_MAX or not name.isprintable():
-        raise BadRequest("the name is too long or has characters that cannot be printed")
+        raise BadRequest("the name is too long or contains unprintable characters")
     return name
 
 

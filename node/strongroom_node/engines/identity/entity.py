@@ -176,21 +176,23 @@ _FIELDS: Final[dict[str, Field]] = {
     "external_id": Ignored("external identifiers are a feature of Vault Enterprise; use metadata."),
     "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
     "name": Text("Name of the entity."),
-    "metadata": KeyValue("Notes on the entity, for people and for policy templates."),
-    "policies": StringList("Policies that every token of the entity gets at once."),
-    "disabled": Bool("Whether the entity's tokens are refused."),
+    "metadata": KeyValue("Metadata of the entity, also available to policy templates."),
+    "policies": StringList("Policies of the entity. Changes apply to its tokens immediately."),
+    "disabled": Bool("Whether the entity is disabled, which rejects its tokens."),
 }
-_ID: Final[dict[str, Field]] = {"id": Text("Id of the entity.")}
+_ID: Final[dict[str, Field]] = {"id": Text("ID of the entity.")}
 
 PATHS = (
-    Path("entity", fields={**_FIELDS, **_ID}, update=write, answer=responses.ENTITY, help="Make or change an entity."),
+    Path(
+        "entity", fields={**_FIELDS, **_ID}, update=write, answer=responses.ENTITY, help="Create or update an entity."
+    ),
     Path(
         "entity/batch-delete",
-        fields={"entity_ids": StringList("Ids of the entities.")},
+        fields={"entity_ids": StringList("IDs of the entities.")},
         update=delete_batch,
-        help="Remove several entities.",
+        help="Delete several entities.",
     ),
-    Path("entity/id", fields=PAGE_FIELDS, list=list_ids, help="List entities by id."),
+    Path("entity/id", fields=PAGE_FIELDS, list=list_ids, help="List entities by ID."),
     Path("entity/name", fields=PAGE_FIELDS, list=list_names, help="List entities by name."),
     Path(
         "entity/id/{id}",
@@ -199,7 +201,7 @@ PATHS = (
         update=write_by_id,
         delete=delete_by_id,
         answer=responses.ENTITY,
-        help="Read, change or remove an entity.",
+        help="Read, update or delete an entity.",
     ),
     Path(
         "entity/name/{name+}",
@@ -208,6 +210,6 @@ PATHS = (
         update=write_by_name,
         delete=delete_by_name,
         answer=responses.ENTITY,
-        help="Read, make, change or remove an entity by its name.",
+        help="Create, read, update or delete an entity by name.",
     ),
 )

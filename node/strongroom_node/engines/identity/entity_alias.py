@@ -127,19 +127,19 @@ _FIELDS: Final[dict[str, Field]] = {
         ("external_id", "issuer"),
         Ignored("external identifiers are a feature of Vault Enterprise; use custom_metadata."),
     ),
-    "id": Text("Id of the alias."),
-    "name": Text("What the auth method calls the entity."),
+    "id": Text("ID of the alias."),
+    "name": Text("Name of the entity in the auth method."),
     "mount_accessor": Text("Accessor of the auth method."),
-    "canonical_id": Text("Id of the entity."),
+    "canonical_id": Text("ID of the entity."),
     "entity_id": Text("Use canonical_id.", deprecated=True),
-    "custom_metadata": KeyValue("Notes on the alias."),
+    "custom_metadata": KeyValue("Custom metadata of the alias."),
 }
 
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
     return (
-        Path(prefix, fields=_FIELDS, update=write, answer=responses.ALIAS, help="Make or change an entity alias."),
-        Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by id."),
+        Path(prefix, fields=_FIELDS, update=write, answer=responses.ALIAS, help="Create or update an entity alias."),
+        Path(f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID."),
         Path(
             f"{prefix}/id/{{id}}",
             fields=_FIELDS,
@@ -147,7 +147,7 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             update=write,
             delete=delete,
             answer=responses.ALIAS,
-            help="Read, change or remove an entity alias.",
+            help="Read, update or delete an entity alias.",
         ),
     )
 

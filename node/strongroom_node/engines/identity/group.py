@@ -135,7 +135,7 @@ async def _write_group(
     for start in range(_MEMBERS_STEP, len(members), _MEMBERS_STEP):
         with engine.store.view.transaction() as tx:
             if _require_group(tx, base.id).modify_index != written:
-                raise BadRequest("the group was changed meanwhile; look at it and try again")
+                raise BadRequest("the group was modified concurrently; read it and try again")
             groups.change_members(tx, base.id, members[start : start + _MEMBERS_STEP])
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
@@ -243,18 +243,18 @@ _FIELDS: Final[dict[str, Field]] = {
     "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
     "name": Text("Name of the group."),
     "type": Text("internal or external; cannot be changed."),
-    "metadata": KeyValue("Notes on the group, for people and for policy templates."),
-    "policies": StringList("Policies that every member gets at once."),
+    "metadata": KeyValue("Metadata of the group, also available to policy templates."),
+    "policies": StringList("Policies of the group. Changes apply to its members immediately."),
     "member_entity_ids": StringList(
-        "Ids of the entities in the group.", max_items=MEMBERS_MAX, max_length=MEMBERS_MAX * 64
+        "IDs of the entities in the group.", max_items=MEMBERS_MAX, max_length=MEMBERS_MAX * 64
     ),
-    "member_group_ids": StringList("Ids of the groups in the group."),
+    "member_group_ids": StringList("IDs of the groups in the group."),
 }
-_ID: Final[dict[str, Field]] = {"id": Text("Id of the group.")}
+_ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 
 PATHS = (
-    Path("group", fields={**_FIELDS, **_ID}, update=write, answer=responses.GROUP, help="Make or change a group."),
-    Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by id."),
+    Path("group", fields={**_FIELDS, **_ID}, update=write, answer=responses.GROUP, help="Create or update a group."),
+    Path("group/id", fields=PAGE_FIELDS, list=list_ids, help="List groups by ID."),
     Path("group/name", fields=PAGE_FIELDS, list=list_names, help="List groups by name."),
     Path(
         "group/id/{id}",
@@ -263,7 +263,7 @@ PATHS = (
         update=write_by_id,
         delete=delete_by_id,
         answer=responses.GROUP,
-        help="Read, change or remove a group.",
+        help="Read, update or delete a group.",
     ),
     Path(
         "group/name/{name+}",
@@ -272,6 +272,6 @@ PATHS = (
         update=write_by_name,
         delete=delete_by_name,
         answer=responses.GROUP,
-        help="Read, make, change or remove a group by its name.",
+        help="Create, read, update or delete a group by name.",
     ),
 )

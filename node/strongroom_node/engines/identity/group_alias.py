@@ -105,15 +105,15 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "id": Text("Id of the alias."),
-    "name": Text("What the auth method calls the group."),
+    "id": Text("ID of the alias."),
+    "name": Text("Name of the group in the auth method."),
     "mount_accessor": Text("Accessor of the auth method."),
-    "canonical_id": Text("Id of the group."),
+    "canonical_id": Text("ID of the group."),
 }
 
 PATHS = (
-    Path("group-alias", fields=_FIELDS, update=write, answer=responses.ALIAS, help="Make or change a group alias."),
-    Path("group-alias/id", fields=PAGE_FIELDS, list=list_ids, help="List group aliases by id."),
+    Path("group-alias", fields=_FIELDS, update=write, answer=responses.ALIAS, help="Create or update a group alias."),
+    Path("group-alias/id", fields=PAGE_FIELDS, list=list_ids, help="List group aliases by ID."),
     Path(
         "group-alias/id/{id}",
         fields=_FIELDS,
@@ -121,6 +121,6 @@ PATHS = (
         update=write,
         delete=delete,
         answer=responses.ALIAS,
-        help="Read, change or remove a group alias.",
+        help="Read, update or delete a group alias.",
     ),
 )

@@ -27,7 +27,7 @@ def _parse_query(request: Request) -> tuple[str, str, str]:
     if len(ways) > 1:
         raise BadRequest("query parameters conflict")
     if max(map(len, ways[0])) > _CHARACTERS_MAX:
-        raise BadRequest(f"what is looked for has more than {_CHARACTERS_MAX} characters")
+        raise BadRequest(f"the lookup value has more than {_CHARACTERS_MAX} characters")
     return ways[0]
 
 
@@ -64,7 +64,7 @@ async def lookup_group(engine: IdentityEngine, request: Request) -> Response | N
 _FIELDS: Final[dict[str, Field]] = {
     "id": Text("Id."),
     "name": Text("Name."),
-    "alias_id": Text("Id of an alias."),
+    "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias; needs alias_mount_accessor."),
     "alias_mount_accessor": Text("Accessor of the alias's mount; needs alias_name."),
 }
@@ -76,7 +76,7 @@ PATHS = (
         update=lookup_entity,
         where=Where.ANY,
         answer=responses.ENTITY,
-        help="Find an entity.",
+        help="Look up an entity.",
     ),
     Path(
         "lookup/group",

@@ -42,10 +42,12 @@ PATHS = (
     Path(
         "entity/merge",
         fields={
-            "from_entity_ids": StringList("Ids of the entities that go."),
-            "to_entity_id": Text("Id of the entity that stays."),
-            "conflicting_alias_ids_to_keep": StringList("Ids of the aliases to keep where both have one of a mount."),
-            "force": Bool("Where both have a TOTP secret of one MFA method, keep that of the entity that stays."),
+            "from_entity_ids": StringList("IDs of the entities to merge from."),
+            "to_entity_id": Text("ID of the entity to merge into."),
+            "conflicting_alias_ids_to_keep": StringList(
+                "IDs of the aliases to keep if both entities have one for the same mount."
+            ),
+            "force": Bool("If both entities have a TOTP secret for an MFA method, keep that of the target entity."),
         },
         update=merge,
         help="Merge entities.",

@@ -32,6 +32,6 @@ ENGINE = EngineType(
     make=KVEngine,
     paths_for=_select_paths,
     prepare=_validate_mount,
-    help="Stores secrets as JSON objects. With the option version=2 every write makes a version that can be read, "
-    "deleted, undeleted and destroyed by itself.",
+    help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
+    "can be read, deleted, undeleted and destroyed individually.",
 )

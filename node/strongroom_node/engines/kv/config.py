@@ -72,10 +72,10 @@ PATHS = (
     Path(
         "config",
         fields={
-            "max_versions": Int("How many versions a secret keeps; 0 for 10."),
+            "max_versions": Int("Number of versions to keep per secret; 0 for 10."),
             "cas_required": Bool("Whether every write must use check-and-set."),
             "delete_version_after": SignedDuration(
-                "When a version deletes itself, counted from its making; 0 for never, negative to forbid it."
+                "Time after which a new version is deleted; 0 for never, negative to disable it for all secrets."
             ),
         },
         read=require_upgraded(read_config),

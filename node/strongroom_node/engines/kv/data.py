@@ -198,13 +198,13 @@ PATHS = (
         "data/{path+}",
         fields={
             "path": Text("Location of the secret."),
-            "version": Int("Version to read; the newest if not positive.", query=True),
+            "version": Int("Version to read. Default: the latest.", query=True),
             "data": Map(
-                "The secret: a JSON object. A patch is merged into the newest version.",
+                "The secret: a JSON object. A patch is merged into the latest version.",
                 secret=True,
                 max_length=BULK_LENGTH_MAX,
             ),
-            "options": Map("`cas`: the version that must be the newest, 0 for a secret without versions."),
+            "options": Map("`cas`: the expected current version, or 0 if the secret must not exist yet."),
         },
         read=require_upgraded(read),
         update=require_upgraded(write),
@@ -215,7 +215,7 @@ PATHS = (
         again=require_upgraded(rebuild_response),
         answer={
             "data": Map("The secret; null for a version that was deleted.", secret=True),
-            "metadata": Map("Number and times of the version, and the notes on the secret."),
+            "metadata": Map("Version number, timestamps and custom metadata."),
         },
         help="Write, patch, read and delete data in the key-value store.",
     ),

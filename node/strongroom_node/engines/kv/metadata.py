@@ -190,10 +190,10 @@ PATHS = (
         fields={
             **LIST_FIELDS,
             "exclude_deleted": _EXCLUDE_DELETED,
-            "max_versions": Int("How many versions to keep; 0 for the mount's number."),
+            "max_versions": Int("Number of versions to keep; 0 for the mount's setting."),
             "cas_required": Bool("Whether every write must use check-and-set."),
-            "delete_version_after": Duration("When a version deletes itself, counted from its making; 0 for never."),
-            "custom_metadata": Map("Notes on the secret: at most 64 texts."),
+            "delete_version_after": Duration("Time after which a new version is deleted; 0 for never."),
+            "custom_metadata": Map("Custom metadata: at most 64 string pairs."),
         },
         read=require_upgraded(read),
         update=require_upgraded(write),
@@ -205,6 +205,6 @@ PATHS = (
         exists=secret_exists,
         record=build_v2_record_key,
         again=require_upgraded(rebuild_response),
-        help="Configure, read, list and remove secrets.",
+        help="Read, update, list and delete secret metadata.",
     ),
 )

@@ -40,8 +40,8 @@ PATHS = (
         "subkeys/{path+}",
         fields={
             "path": Text("Location of the secret."),
-            "version": Int("Version to read; the newest if not positive.", query=True),
-            "depth": Int("How many levels of maps to show; all if not positive.", query=True),
+            "version": Int("Version to read. Default: the latest.", query=True),
+            "depth": Int("Maximum nesting depth to return; 0 for unlimited.", query=True),
         },
         read=require_upgraded(read),
         help="Read the keys of a secret without their values.",

@@ -102,7 +102,7 @@ PATHS = (
         arbitrary=True,
         help="Store, read and delete secrets.",
         description="The body of a write is the secret: any JSON object with at least one key. A key `ttl` sets the "
-        "duration that reads show; nothing expires.",
+        "lease duration that reads return; the secret does not expire.",
     ),
     Path(
         "{path*}",

@@ -92,7 +92,7 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     "path": Text("Location of the secret."),
-    "versions": _Versions("Numbers of the versions."),
+    "versions": _Versions("Version numbers."),
 }
 
 _REBUILD_RESPONSE: Final = require_upgraded(rebuild_empty_response)
@@ -117,6 +117,6 @@ PATHS = (
         fields=_FIELDS,
         update=require_upgraded(destroy),
         again=_REBUILD_RESPONSE,
-        help="Destroy versions for ever.",
+        help="Destroy versions permanently.",
     ),
 )

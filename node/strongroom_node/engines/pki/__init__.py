@@ -55,6 +55,6 @@ ENGINE = EngineType(
     ),
     secrets=(revoke.LEASE,),
     periodic=run_periodic_work,
-    help="Make or import an authority, write a role that says what may be issued, and ask `issue` for a key with its "
-    "certificate, or `sign` for a certificate for a CSR.",
+    help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
+    "for a private key with its certificate, or `sign` to sign a CSR.",
 )

@@ -36,12 +36,12 @@ from strongroom_node.sdk.request import Request
 _LIMITS: Final[dict[str, Any]] = {"max_items": 128, "max_length": 16 << 10}
 """Seven such lists stay below the number of attributes that a name may have."""
 _SUBJECT_FIELDS: Final[dict[str, Field]] = {
-    "organization": StringList("O of the subject.", **_LIMITS),
-    "ou": StringList("OU of the subject.", **_LIMITS),
-    "country": StringList("C of the subject: two letters.", **_LIMITS),
-    "locality": StringList("L of the subject.", **_LIMITS),
-    "province": StringList("ST of the subject.", **_LIMITS),
-    "street_address": StringList("Street of the subject.", **_LIMITS),
+    "organization": StringList("Organization (O) of the subject.", **_LIMITS),
+    "ou": StringList("Organizational unit (OU) of the subject.", **_LIMITS),
+    "country": StringList("Country (C) of the subject: two letters.", **_LIMITS),
+    "locality": StringList("Locality (L) of the subject.", **_LIMITS),
+    "province": StringList("Province (ST) of the subject.", **_LIMITS),
+    "street_address": StringList("Street address of the subject.", **_LIMITS),
     "postal_code": StringList("Postal code of the subject.", **_LIMITS),
 }
 FIELDS: Final[dict[str, Field]] = {
@@ -52,7 +52,7 @@ FIELDS: Final[dict[str, Field]] = {
     "ext_key_usage": StringList("Extended key usages that the CA is restricted to, by name.", **_LIMITS),
     "ext_key_usage_oids": StringList("Extended key usages that the CA is restricted to, by OID.", **_LIMITS),
     "not_before_duration": Duration("How far the certificate is backdated.", default=30),
-    "signature_bits": Int("Bits of the hash with which an RSA key signs; 0 for the default.", default=0),
+    "signature_bits": Int("Hash size in bits for RSA signatures; 0 for the default.", default=0),
     "use_pss": Bool("Whether an RSA key signs with PSS."),
 }
 _CA_USAGES: Final = frozenset({"CertSign", "CRLSign"})

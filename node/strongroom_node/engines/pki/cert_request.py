@@ -44,18 +44,20 @@ class _NameList(Text):
 CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX, common=True)
 FIELDS: Final[dict[str, Field]] = {
     "common_name": Text(
-        "Common name of the subject; also a SAN if it is a host or an address.", **_TEXT_LIMIT, common=True
+        "Common name of the subject; also added as a SAN if it is a host name or an email address.",
+        **_TEXT_LIMIT,
+        common=True,
     ),
-    "alt_names": _NameList("Further host names and email addresses, with commas.", **_LIST_LIMITS, common=True),
+    "alt_names": _NameList("Additional DNS and email SANs, comma-separated.", **_LIST_LIMITS, common=True),
     "ip_sans": StringList("IP addresses.", **_LIST_LIMITS),
     "uri_sans": StringList("URIs.", **_LIST_LIMITS),
-    "other_sans": StringList("Other names, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
-    "serial_number": Text("Serial number in the subject, as of a device; not that of the certificate.", **_TEXT_LIMIT),
-    "user_ids": StringList("User ids in the subject.", **_LIST_LIMITS),
-    "exclude_cn_from_sans": Bool("Whether the common name stands in the subject only."),
-    "ttl": Duration("How long the certificate lasts; the role's time if not given.", common=True),
-    "not_before": Text("When it begins, as 2030-01-31T00:00:00Z."),
-    "not_after": Text("When it ends, in place of `ttl`."),
+    "other_sans": StringList("otherName SANs, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
+    "serial_number": Text("serialNumber attribute of the subject; not the certificate's serial number.", **_TEXT_LIMIT),
+    "user_ids": StringList("User IDs in the subject.", **_LIST_LIMITS),
+    "exclude_cn_from_sans": Bool("Whether to exclude the common name from the SANs."),
+    "ttl": Duration("TTL of the certificate. Default: the role's.", common=True),
+    "not_before": Text("Start of the validity period, such as 2030-01-31T00:00:00Z."),
+    "not_after": Text("Expiry time, instead of `ttl`."),
 }
 
 
@@ -108,7 +110,7 @@ def _parse_name_fields(fields: Mapping[str, Any]) -> CertificateRequest:
 def extract_csr_sans(csr: CSR) -> CertificateRequest:
     """Return the SANs of a CSR by type. Raises BadRequest if there are too many, or one is empty or malformed."""
     if len(csr.alternative_names) > NAMES_MAX:
-        raise BadRequest(f"a certificate has at most {NAMES_MAX} names")
+        raise BadRequest(f"a certificate can have at most {NAMES_MAX} names")
     names, addresses, uris, others, unsupported = [], [], [], [], []
     for tag, content in csr.alternative_names:
         if tag in {DNS, EMAIL}:

@@ -159,7 +159,7 @@ async def publish_crl(engine: PKIEngine, authority: str) -> None:
     while not (is_whole := await _try_rebuild_crl(engine, authority, lister)):
         conflicts += is_whole is None
         if conflicts == _CONFLICTS_MAX:
-            raise Unavailable("other revocation lists were made at the same time, again and again; try again later")
+            raise Unavailable("the CRL rebuild repeatedly conflicted with concurrent rebuilds; try again later")
 
 
 async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: RevocationSigner) -> bool | None:

@@ -13,8 +13,10 @@ from strongroom_node.sdk.fields import Field, Text
 
 FORMATS: Final = ("pem", "der", "pem_bundle")
 FIELDS: Final[dict[str, Field]] = {
-    "format": Text("How certificates are shown: pem, der, or pem_bundle for one text with all.", default="pem"),
-    "private_key_format": Text("How the private key is shown: der for its type's own form, or pkcs8.", default="der"),
+    "format": Text("Format of certificates: pem, der, or pem_bundle for a single concatenated PEM.", default="pem"),
+    "private_key_format": Text(
+        "Format of the private key: der for the key type's traditional format, or pkcs8.", default="der"
+    ),
 }
 
 

@@ -109,4 +109,4 @@ def sign_certificate(
 def require_unrevoked_issuer(tx: Transaction, issuer: str) -> None:
     """Raise BadRequest if the issuer was revoked between signing a certificate and storing it."""
     if ISSUING not in load_issuer(tx, issuer).stored.usage:
-        raise BadRequest("the issuer was revoked meanwhile; nothing was issued")
+        raise BadRequest("the issuer was revoked during the request; nothing was issued")

@@ -61,7 +61,7 @@ def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> NameDire
     """Add entries to a directory, or rename them. The first becomes the default if there is none."""
     known = load_directory(tx, path)
     if len(known.names.keys() | names.keys()) > ISSUERS_MAX:
-        raise BadRequest(f"a mount has at most {ISSUERS_MAX} {_WHAT[path]}s")
+        raise BadRequest(f"a mount can have at most {ISSUERS_MAX} {_WHAT[path]}s")
     for entry_id, name in names.items():
         check_name(known, path, name, entry_id)
     known = msgspec.structs.replace(known, names={**known.names, **names}, default=known.default or next(iter(names)))

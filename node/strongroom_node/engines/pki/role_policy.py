@@ -59,7 +59,8 @@ _BELOW_LOCAL: Final = tuple(f".{domain}" for domain in _LOCAL)
 
 
 _TOO_MANY: Final = RuleViolation(
-    f"a certificate has at most {NAMES_MAX} names", f"together they have at most {REQUEST_CHARACTERS_MAX} characters"
+    f"a certificate can have at most {NAMES_MAX} names",
+    f"the names can have at most {REQUEST_CHARACTERS_MAX} characters in total",
 )
 _NO_COMMON_NAME: Final = RuleViolation(
     'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
@@ -67,7 +68,7 @@ _NO_COMMON_NAME: Final = RuleViolation(
     "require_cn: there is no common name",
 )
 _TOO_LONG: Final = f"the common name has more than {COMMON_NAME_CHARACTERS_MAX} characters"
-_NO_MAILBOX: Final = "an email address is a mailbox in ASCII, such as ann@example.com (RFC 5280, section 4.2.1.6)"
+_NO_MAILBOX: Final = "an email address must be an ASCII mailbox, such as ann@example.com (RFC 5280, section 4.2.1.6)"
 _DEFAULT_VALIDITY: Final = ValidityRequest()
 _NO_TIME: Final = ValidityPeriod(0, 1)
 
@@ -213,7 +214,7 @@ def _classify_names(
     common_name = asked.common_name
     if not asked.keeps_subject:
         if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
-            warnings.append(f"{_TOO_LONG}, so it stands among the alternative names only")
+            warnings.append(f"{_TOO_LONG}, so it appears only in the SANs")
             common_name = ""
         if asked.unsupported:
             types = ", ".join(asked.unsupported)
@@ -235,7 +236,7 @@ def _convert_to_ascii(name: str) -> str:
         return to_ascii(name)
     except NameInvalid as error:
         raise IssuanceRejected(
-            str(error), "a host name has labels of 1 to 63 characters, and no dot at its end"
+            str(error), "a host name must have labels of 1 to 63 characters, and no trailing dot"
         ) from None
 
 
@@ -287,7 +288,7 @@ def _check_key(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
     elif role.key_type != "any" and key.bits < role.key_bits:
         yield RuleViolation(
             f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {key.bits} bits",
-            "key_bits: a weaker key than the role's is refused",
+            "key_bits: the key is weaker than the role requires",
         )
 
 
@@ -317,7 +318,7 @@ def find_violated_rule(role: Role, text: str, display_name: str) -> str:
     if name.wildcard and not role.allow_wildcard_certificates:
         return f"allow_wildcard_certificates: {text} is a wildcard"
     if role.enforce_hostnames and not _is_valid_hostname(name):
-        return f"enforce_hostnames: {text} is no host name"
+        return f"enforce_hostnames: {text} is not a host name"
     if role.enforce_hostnames and name.is_email and not is_mailbox(f"{text.partition('@')[0]}@{to_ascii(name.host)}"):
         return f"{_NO_MAILBOX}: {text}"
     is_allowed = (
@@ -387,14 +388,14 @@ def _check_allowed_domains(role: Role, name: ParsedName) -> str:
     if glob := globs.find(text):
         if role.allow_glob_domains:
             return ""
-        reason = reason or f"allow_glob_domains: {name.text} fits {glob}, and the role has allow_glob_domains=false"
-    return reason or f"allowed_domains: {name.text} belongs to none of them"
+        reason = reason or f"allow_glob_domains: {name.text} matches {glob}, and the role has allow_glob_domains=false"
+    return reason or f"allowed_domains: {name.text} matches none of them"
 
 
 def _check_serial_number(role: Role, number: str) -> Iterator[RuleViolation]:
     if not matches_any(number, role.allowed_serial_numbers):
         yield RuleViolation(
-            f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern fits"
+            f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern matches"
         )
 
 
@@ -415,7 +416,7 @@ def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolat
             )
         elif not matches_any(value, patterns):
             yield RuleViolation(
-                f"other SAN {value} not allowed for OID {number} by this role", "allowed_other_sans: no pattern fits"
+                f"other SAN {value} not allowed for OID {number} by this role", "allowed_other_sans: no pattern matches"
             )
 
 
@@ -434,7 +435,8 @@ def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Itera
     strange = [text for text in addresses if parse_ip_address(text) is None]
     for text in strange:
         yield RuleViolation(
-            f'the value "{text}" is not a valid IP address', "ip_sans: an address has no name and no mask"
+            f'the value "{text}" is not a valid IP address',
+            "ip_sans: each value must be an IP address, not a host name or a CIDR block",
         )
     if addresses and not role.allow_ip_sans:
         yield RuleViolation(
@@ -445,7 +447,8 @@ def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Itera
     for text in addresses:
         if text not in strange and not is_address_allowed(text, role.allowed_ip_sans_cidr):
             yield RuleViolation(
-                f'the IP address "{text}" is not allowed in this role', "allowed_ip_sans_cidr: it lies in no block"
+                f'the IP address "{text}" is not allowed in this role',
+                "allowed_ip_sans_cidr: the address is in none of the blocks",
             )
 
 
@@ -461,7 +464,7 @@ def _check_uri_sans(role: Role, asked: CertificateRequest) -> Iterator[RuleViola
         if globs.find(uri) is None:
             yield RuleViolation(
                 f"URI Subject Alternative Names were provided via {asked.source} which are not valid for this role",
-                f"allowed_uri_sans: no pattern fits {uri[:200]}",
+                f"allowed_uri_sans: no pattern matches {uri[:200]}",
             )
         elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
             yield RuleViolation(
@@ -476,7 +479,9 @@ def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViola
     globs = GlobIndex(map(str.lower, role.allowed_user_ids))
     for user_id in user_ids:
         if globs.find(user_id.lower()) is None:
-            yield RuleViolation(f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern fits")
+            yield RuleViolation(
+                f"user_id {user_id} is not allowed by this role", "allowed_user_ids: no pattern matches"
+            )
 
 
 def _check_fixed_limits(
@@ -489,15 +494,13 @@ def _check_fixed_limits(
             f"The certificate's Not Before ({format_timestamp(times.begins)}) is {relation} "
             "the certificate's Not After "
             f"({format_timestamp(times.ends)})",
-            "not_before: a certificate begins before it ends",
+            "not_before: it must be earlier than not_after",
         )
     names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
     if len(names) > NAMES_MAX:
         yield _TOO_MANY
     if asked.common_name != wanted.common_name and not _is_among_sans(asked.common_name, wanted):
-        yield RuleViolation(
-            _TOO_LONG, "common_name: a longer one fits into no subject, and has to be an alternative name"
-        )
+        yield RuleViolation(_TOO_LONG, "common_name: a longer name does not fit in the subject, and must be a SAN")
 
 
 def _is_among_sans(name: str, wanted: ApprovedRequest) -> bool:

@@ -6,11 +6,11 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="rabbitmq",
-    summary="Makes users of RabbitMQ that end by themselves.",
+    summary="Generates dynamic RabbitMQ credentials.",
     make=RabbitMQEngine,
     paths=(*config.PATHS, *credentials.PATHS),
     secrets=(credentials.USER,),
     connections=lambda engine: () if CONNECTION.get(engine.view) is None else ("",),
-    help="As the administrator of config/connection the engine makes a user for each lease, with the rights of a role, "
-    "and removes it when the lease ends.",
+    help="As the administrator in config/connection, the engine creates a user with a role's permissions "
+    "for each lease, and deletes it when the lease expires.",
 )

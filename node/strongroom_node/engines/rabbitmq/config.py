@@ -43,7 +43,9 @@ def generate_username(template: str, display_name: str, role: str, now: float) -
     except TemplateInvalid as error:
         raise BadRequest(f"username_template: {error}") from None
     if not 0 < len(name.encode()) <= NAME_BYTES_MAX:
-        raise BadRequest(f"username_template makes a name of {len(name.encode())} bytes; it may have {NAME_BYTES_MAX}")
+        raise BadRequest(
+            f"username_template generates a name of {len(name.encode())} bytes; the maximum is {NAME_BYTES_MAX}"
+        )
     return name
 
 
@@ -58,7 +60,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     except ValueError as error:
         raise BadRequest(f"connection_uri is {error}") from None
     if len({generate_username(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
-        raise BadRequest("username_template makes the same name each time; it needs (uuid) or (random 20)")
+        raise BadRequest("username_template generates the same name each time; it needs (uuid) or (random 20)")
     if request.get("verify_connection"):
         try:
             await _verify_connection(connection)
@@ -80,9 +82,9 @@ async def _verify_connection(connection: ConnectionConfig) -> None:
     except web.WebFailed:
         found = None
     if not isinstance(found, dict) or "tags" not in found:
-        raise SystemRejected("connection_uri is not that of the management API")
+        raise SystemRejected("connection_uri does not point to the management API")
     if "administrator" not in found["tags"]:  # a list, or a comma-separated string before version 3.9
-        raise SystemRejected(f"{connection.username} is no administrator")
+        raise SystemRejected(f"{connection.username} is not an administrator")
 
 
 def _build_role(_before: Role | None, request: Request) -> Role:
@@ -121,34 +123,37 @@ PATHS = (
     Path(
         "config/connection",
         fields={
-            "connection_uri": Text("Address of RabbitMQ's management API.", required=True),
+            "connection_uri": Text("URL of RabbitMQ's management API.", required=True),
             "username": Text("Its administrator.", required=True),
             "password": Text("The administrator's password.", secret=True, required=True),
-            "verify_connection": Bool("Whether to log in before anything is kept.", default=True),
+            "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
             "password_policy": Text("Password policy for new users."),
-            "username_template": Text("Template of their names."),
+            "username_template": Text("Template for generated usernames."),
         },
         update=_write_connection,
-        help="Say where RabbitMQ is.",
+        help="Configure the connection to RabbitMQ.",
     ),
     *LEASE.paths(
         "config/lease",
-        fields={"ttl": Duration("How long users last."), "max_ttl": Duration("The same, with renewals.")},
+        fields={
+            "ttl": Duration("Default lease TTL of users."),
+            "max_ttl": Duration("Maximum lease TTL, including renewals."),
+        },
         describe=msgspec.structs.asdict,
         decide=lambda _before, request: apply_request_fields(RabbitMQLeaseConfig(), request),
-        help="Configure how long users last.",
+        help="Configure the lease TTLs of users.",
     ),
     *ROLES.paths(
         "roles/{name}",
         fields={
             "name": Text("Name of the role."),
-            "tags": Text("Tags of users, cut at commas."),
+            "tags": Text("Comma-separated tags of users."),
             "vhosts": Text(
-                'Rights by virtual host, in JSON: {"/": {"configure": "", "write": ".*", "read": ".*"}}.',
+                'Permissions by virtual host, in JSON: {"/": {"configure": "", "write": ".*", "read": ".*"}}.',
                 max_length=PERMISSIONS_LENGTH_MAX,
             ),
             "vhost_topics": Text(
-                'Rights by virtual host and exchange, in JSON: {"/": {"amq.topic": {"read": ".*"}}}.',
+                'Topic permissions by virtual host and exchange, in JSON: {"/": {"amq.topic": {"read": ".*"}}}.',
                 max_length=PERMISSIONS_LENGTH_MAX,
             ),
         },

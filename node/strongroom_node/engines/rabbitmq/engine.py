@@ -74,7 +74,7 @@ class RabbitMQEngine(Engine):
         with self.system.connection().asking(operation):
             answer = await send_request(connection, method, *path, body=body)
         if answer.status == 404:
-            raise ResourceNotFound(f"RabbitMQ does not find {' '.join(path)}")
+            raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")
         if answer.status >= 300:
             raise BadRequest(
                 f"RabbitMQ refuses {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
@@ -100,7 +100,7 @@ async def send_request(connection: ConnectionConfig, method: str, *path: str, bo
         )
     if answer.status == 404 and not _extract_reason(answer):
         # The 404 came from a proxy or another server, and must not be mistaken for "no such user".
-        raise SystemRejected("connection_uri is not that of the management API")
+        raise SystemRejected("connection_uri does not point to the management API")
     return answer
 
 

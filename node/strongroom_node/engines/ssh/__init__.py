@@ -6,10 +6,11 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="ssh",
-    summary="Signs SSH keys and makes one-time passwords for SSH.",
+    summary="Signs SSH keys and generates one-time SSH passwords.",
     make=SSHEngine,
     paths=(*sign.PATHS, *otp.PATHS, *roles.PATHS, *ca.PATHS),
     secrets=(otp.SECRET,),
-    help="A role of type `ca` signs keys of users or hosts with the mount's authority, whose public key servers or "
-    "clients are told to trust. A role of type `otp` gives passwords that a helper on the host has checked here.",
+    help="A role of type `ca` signs user or host keys with the mount's CA, whose public key servers or "
+    "clients must trust. A role of type `otp` generates one-time passwords, which a helper on the "
+    "host verifies with this engine.",
 )

@@ -93,7 +93,7 @@ def _import_key_pair(private_text: str, public_text: str) -> PrivateKey:
             raise BadRequest(f"missing {name}")
     private, public = keypair.parse_private_key(private_text), keypair.parse_public_key(public_text)
     if keypair.encode_public_key(private.public_key()) != keypair.encode_public_key(public):
-        raise BadRequest("private_key and public_key do not belong together")
+        raise BadRequest("private_key does not match public_key")
     return private
 
 
@@ -122,11 +122,11 @@ PATHS = (
         "config/ca",
         watchable=True,
         fields={
-            "generate_signing_key": Bool("Whether to make the keys; otherwise both are given."),
-            "key_type": Text("Type of keys that are made: ssh-rsa, ec or ed25519.", default="ssh-rsa"),
-            "key_bits": Int("Their bits; 0 for the type's default.", default=0),
+            "generate_signing_key": Bool("Whether to generate the key pair; otherwise provide both keys."),
+            "key_type": Text("Type of the generated key: ssh-rsa, ec or ed25519.", default="ssh-rsa"),
+            "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
             "private_key": Text("The private key in PEM.", secret=True),
-            "public_key": Text("The public key as OpenSSH writes it."),
+            "public_key": Text("The public key in OpenSSH format."),
             "managed_key_id": _MANAGED_KEY,
             "managed_key_name": _MANAGED_KEY,
             "read_snapshot_id": _SNAPSHOT,
@@ -135,14 +135,14 @@ PATHS = (
         read=read,
         write=configure,
         delete=CA.delete,
-        help="Configure the keys that sign.",
+        help="Configure the CA key pair.",
     ),
     Path(
         "public_key",
         read=read_public_key_file,
         unauthenticated=True,
         record=CA.locate,
-        help="Read the public key that is to be trusted.",
+        help="Read the CA's public key.",
     ),
     Path("tidy/dynamic-keys", delete=reject_dynamic_keys, help="Not supported: dynamic keys are obsolete."),
 )

@@ -59,7 +59,7 @@ def parse_key_spec(name: str, bits: int, rsa_bits: int) -> SSHKeySpec:
     chosen = bits or named_bits or (rsa_bits if kind == "rsa" else 256)
     allowed = RSA_BITS if kind == "rsa" else ((named_bits,) if named_bits else tuple(CURVES))
     if chosen not in allowed:
-        raise BadRequest(f"a key of type {name} has {' or '.join(map(str, allowed))} bits, not {chosen}")
+        raise BadRequest(f"a key of type {name} must have {' or '.join(map(str, allowed))} bits, not {chosen}")
     return SSHKeySpec(kind, chosen)
 
 
@@ -72,7 +72,7 @@ def parse_public_key(text: str) -> PublicKey:
         return cast("PublicKey", serialization.load_ssh_public_key(text.encode()))
     except UNREADABLE:
         known = ", ".join(name for name in _NAMES if "-" in name)
-        raise BadRequest(f"not a public key that we can sign with or for; types are {known}") from None
+        raise BadRequest(f"not a supported public key; the supported types are {known}") from None
 
 
 def parse_private_key(text: str) -> PrivateKey:

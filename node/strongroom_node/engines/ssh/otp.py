@@ -74,7 +74,7 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
     if role is None:
         raise BadRequest(f'Role "{name}" not found')
     if not isinstance(role, OTPRole):
-        raise BadRequest(f"role {name} signs keys, it has no credentials")
+        raise BadRequest(f"role {name} is a CA role and cannot generate OTPs")
     address, username = _parse_address(request), request.get("username", "") or role.default_user
     allowed = split_comma_list(role.allowed_users)
     if role.allowed_users_template:
@@ -148,27 +148,27 @@ PATHS = (
         "creds/{role}",
         fields={
             "role": Text("Name of the role.", of="roles"),
-            "ip": Text("Address of the host.", required=True),
-            "username": Text("User of the host; the role's default if not given."),
+            "ip": Text("IP address of the host.", required=True),
+            "username": Text("Username on the host. Default: the role's default_user."),
         },
         update=generate_otp,
         answer={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
-        help="Make a one-time password.",
+        help="Generate a one-time password.",
     ),
     Path(
         "verify",
         fields={"otp": Text("The password.", required=True, secret=True)},
         update=verify_otp,
         unauthenticated=True,
-        help="Check a one-time password, which uses it up.",
+        help="Verify and consume a one-time password.",
     ),
     Path(
         "lookup",
-        fields={"ip": Text("Address of the host.", required=True)},
+        fields={"ip": Text("IP address of the host.", required=True)},
         update=lookup_roles,
         where=Where.ANY,
         answer={"roles": StringList("The roles that cover the address.")},
-        help="List the roles that give passwords for a host.",
+        help="List the roles that can generate OTPs for a host.",
     ),
     *ZERO_ADDRESS.paths(
         "config/zeroaddress",
@@ -176,6 +176,6 @@ PATHS = (
         describe=lambda names: {"roles": names},
         decide=_parse_role_names,
         delete=ZERO_ADDRESS.delete,
-        help="Let roles give passwords for every host.",
+        help="Configure the roles that can generate OTPs for any host.",
     ),
 )

@@ -63,7 +63,9 @@ def _parse_key_lengths(given: dict[str, Any]) -> dict[str, tuple[int, ...]]:
             for name, sizes in given.items()
         }
     except FieldInvalid:
-        raise BadRequest("allowed_user_key_lengths maps types of keys to a number of bits, or a list of them") from None
+        raise BadRequest(
+            "allowed_user_key_lengths must map key types to a size in bits, or to a list of sizes"
+        ) from None
 
 
 def _build_otp_role(request: Request) -> OTPRole:
@@ -75,7 +77,7 @@ def _build_otp_role(request: Request) -> OTPRole:
     for name in ("cidr_list", "exclude_cidr_list"):
         blocks = split_comma_list(getattr(role, name))
         if len(blocks) > CIDRS_MAX:
-            raise BadRequest(f"{name} has more than {CIDRS_MAX} address blocks")
+            raise BadRequest(f"{name} has more than {CIDRS_MAX} CIDR blocks")
         try:
             is_address_allowed("::", blocks)
         except ValueError:
@@ -100,36 +102,36 @@ async def list_names(engine: SSHEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role."),
     "key_type": Text("`ca` to sign keys, `otp` for one-time passwords.", required=True, choices=("ca", "otp")),
-    "default_user": Text("User if a request names none.", common=True),
-    "allowed_users": Text("Users that requests may name, with commas; * for all.", common=True),
+    "default_user": Text("Default username.", common=True),
+    "allowed_users": Text("Allowed usernames, comma-separated; * for all.", common=True),
     # one-time passwords
-    "cidr_list": Text("Blocks of hosts' addresses, with commas.", common=True),
-    "exclude_cidr_list": Text("Blocks within those that are not allowed."),
-    "port": Int("Port that answers tell.", default=PORT_DEFAULT),
+    "cidr_list": Text("Allowed CIDR blocks of hosts, comma-separated.", common=True),
+    "exclude_cidr_list": Text("CIDR blocks to exclude from cidr_list."),
+    "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
-    "allow_user_certificates": Bool("Whether keys of users are signed.", common=True),
-    "allow_host_certificates": Bool("Whether keys of hosts are signed."),
+    "allow_user_certificates": Bool("Whether user certificates are allowed.", common=True),
+    "allow_host_certificates": Bool("Whether host certificates are allowed."),
     "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
     "allowed_users_template": Bool("Whether `allowed_users` has identity templates."),
     "default_user_template": Bool("Whether `default_user` has identity templates."),
-    "allowed_domains": Text("Domains of hosts, with commas; * for all."),
+    "allowed_domains": Text("Allowed domains of hosts, comma-separated; * for all."),
     "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
-    "allow_bare_domains": Bool("Whether a host may be called like a domain itself."),
-    "allow_subdomains": Bool("Whether a host may be below a domain."),
-    "allow_user_key_ids": Bool("Whether requests may choose the key's id."),
-    "key_id_format": Text("Id of keys, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}."),
-    "allowed_critical_options": Text("Critical options that requests may name, with commas; all if empty."),
-    "default_critical_options": KeyValue("Critical options if a request names none."),
-    "allowed_extensions": Text("Extensions that requests may name, with commas; * for all, none if empty."),
-    "default_extensions": KeyValue("Extensions if a request names none."),
-    "default_extensions_template": Bool("Whether values of `default_extensions` have identity templates."),
-    "allowed_user_key_lengths": Map(
-        "Types of keys that are signed, each with its bits or a list of them; all if empty."
+    "allow_bare_domains": Bool("Whether a host name may be one of the allowed domains itself."),
+    "allow_subdomains": Bool("Whether subdomains of the allowed domains are allowed."),
+    "allow_user_key_ids": Bool("Whether requests may set the key ID."),
+    "key_id_format": Text(
+        "Template for the key ID, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}."
     ),
-    "ttl": Duration("How long certificates last if a request does not say.", common=True),
-    "max_ttl": Duration("How long certificates may last."),
-    "not_before_duration": Duration("How long before now certificates begin, for clocks that are late.", default=30),
-    "algorithm_signer": Text("Signature of an RSA authority.", default="default", choices=SIGNERS),
+    "allowed_critical_options": Text("Allowed critical options, comma-separated; all if empty."),
+    "default_critical_options": KeyValue("Default critical options."),
+    "allowed_extensions": Text("Allowed extensions, comma-separated; * for all, none if empty."),
+    "default_extensions": KeyValue("Default extensions."),
+    "default_extensions_template": Bool("Whether values of `default_extensions` have identity templates."),
+    "allowed_user_key_lengths": Map("Allowed key types, each with its size in bits or a list of sizes; all if empty."),
+    "ttl": Duration("Default TTL of certificates.", common=True),
+    "max_ttl": Duration("Maximum TTL of certificates."),
+    "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
+    "algorithm_signer": Text("Signature algorithm of an RSA CA.", default="default", choices=SIGNERS),
 }
 
 PATHS = ROLES.paths(
@@ -138,6 +140,6 @@ PATHS = ROLES.paths(
     describe=_describe_role,
     decide=_build_role,
     list=list_names,
-    help="Make, read and delete roles.",
+    help="Create, read and delete roles.",
     list_help="List the names of roles.",
 )

@@ -23,7 +23,7 @@ PRINCIPALS_MAX: Final = 256
 
 TEXT_BYTES_MAX: Final = 16 << 10
 """Maximum size of all strings in a certificate together. Servers reject large certificates."""
-_TOO_LONG: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes together"
+_TOO_LONG: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes in total"
 
 _DOT: Final = re.compile(r"\.")
 _PLACEHOLDER: Final = re.compile(r"\{\{\s*(\w+)\s*\}\}")
@@ -60,7 +60,7 @@ def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
     if role is None:
         raise build_unknown_role_error(name)
     if not isinstance(role, SigningRole):
-        raise BadRequest(f"role {name} is for one-time passwords, it signs nothing")
+        raise BadRequest(f"role {name} is an OTP role and cannot sign keys")
     return role
 
 
@@ -159,7 +159,7 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
             "or default_user, or allow_empty_principals on the role"
         )
     if len(asked) > PRINCIPALS_MAX:
-        raise BadRequest(f"a certificate has at most {PRINCIPALS_MAX} principals")
+        raise BadRequest(f"a certificate can have at most {PRINCIPALS_MAX} principals")
     if not asked or allowed.strip() == "*":
         return asked
     names = frozenset(split_comma_list(allowed))
@@ -209,16 +209,16 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
         return role.default_extensions
     found = {name: engine.expand_template(request, text, refused="") for name, text in role.default_extensions.items()}
     if absent := sorted(name for name, value in found.items() if value is None):
-        response.warn(f"extensions [{' '.join(absent)}] are left out: the caller's identity has no value for them")
+        response.warn(f"extensions [{' '.join(absent)}] were omitted: the caller's identity has no value for them")
     return {name: value for name, value in found.items() if value is not None}
 
 
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role.", of="roles"),
-    "cert_type": Text("Whose key it is: `user` or `host`.", default="user", choices=tuple(TYPES)),
-    "valid_principals": Text("Users or host names that the certificate is good for, with commas."),
-    "ttl": Duration("How long it lasts; the role's if not given."),
-    "key_id": Text("Id of the key, if the role allows to choose it."),
+    "cert_type": Text("Certificate type: `user` or `host`.", default="user", choices=tuple(TYPES)),
+    "valid_principals": Text("Usernames or host names that the certificate is valid for, comma-separated."),
+    "ttl": Duration("TTL of the certificate. Default: the role's."),
+    "key_id": Text("Key ID, if the role allows setting it."),
     "critical_options": KeyValue("Critical options; the role's if not given."),
     "extensions": KeyValue("Extensions; the role's if not given."),
 }
@@ -226,7 +226,7 @@ _FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "sign/{role}",
-        fields={**_FIELDS, "public_key": Text("The public key as OpenSSH writes it.", required=True)},
+        fields={**_FIELDS, "public_key": Text("The public key in OpenSSH format.", required=True)},
         update=sign_key,
         where=Where.ANY,
         answer={"signed_key": Text("The SSH certificate."), "serial_number": Text("Serial number of the certificate.")},
@@ -237,7 +237,7 @@ PATHS = (
         fields={
             **_FIELDS,
             "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa"),
-            "key_bits": Int("Its bits; 0 for the type's default.", default=0),
+            "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
         },
         update=issue,
         where=Where.ANY,
@@ -247,6 +247,6 @@ PATHS = (
             "private_key": Text("The private key. It cannot be read again.", secret=True),
             "private_key_type": Text("Type of the private key."),
         },
-        help="Make a key pair and sign it.",
+        help="Generate a key pair and sign it.",
     ),
 )

@@ -6,9 +6,10 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="totp",
-    summary="Makes and checks time-based one-time passwords.",
+    summary="Generates and validates time-based one-time passwords.",
     make=TOTPEngine,
     paths=(*keys.PATHS, *codes.PATHS),
-    help="With a secret that was made elsewhere the engine stands in for an authenticator app: reading gives the code. "
-    "With one that it made itself it is the other side, which checks what a user's app shows.",
+    help="With an imported secret, the engine acts as an authenticator app: a read returns the current "
+    "code. With a generated secret, it acts as the provider and validates the codes from a user's "
+    "app.",
 )

@@ -56,10 +56,10 @@ def _require_key(key: StoredTOTPKey | None, request: Request) -> StoredTOTPKey:
 PATHS = (
     Path(
         "code/{name}",
-        fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to check.", secret=True)},
+        fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to validate.", secret=True)},
         read=generate_code,
         update=validate_code,
         answer={"code": Text("The current code.", secret=True)},
-        help="Read the code of now, or check one.",
+        help="Read the current code, or validate a code.",
     ),
 )

@@ -29,7 +29,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     generated = bool(request.get("generate", False))
     key = _generate_key(request) if generated else _import_key(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
-        raise BadRequest(f"issuer and account_name have at most {LABEL_CHARACTERS_MAX} characters")
+        raise BadRequest(f"issuer and account_name must have at most {LABEL_CHARACTERS_MAX} characters")
     answer = await _export_key(engine, key, request) if generated and request.get("exported") else None
 
     def changed(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
@@ -73,7 +73,7 @@ async def _export_key(engine: TOTPEngine, key: StoredTOTPKey, request: Request) 
     try:
         picture = await engine.system.run_blocking(qr.png, url, pixels)
     except qr.QRImpossible as error:
-        raise BadRequest(f"failed to generate QR code image: {error}; qr_size=0 makes none") from None
+        raise BadRequest(f"failed to generate QR code image: {error}; set qr_size=0 to omit it") from None
     return Response(data={"barcode": encode_base64(picture), "url": url})
 
 
@@ -151,24 +151,26 @@ PATHS = KEYS.paths(
     "keys/{name}",
     fields={
         "name": Text("Name of the key."),
-        "generate": Bool("Whether to make a new secret; otherwise `key` or `url` brings one.", common=True),
-        "exported": Bool("Whether URL and QR code of a new key are shown, which is possible only then.", default=True),
-        "key_size": Int("Bytes of a new secret.", default=20),
+        "generate": Bool("Whether to generate a secret; otherwise provide `key` or `url`.", common=True),
+        "exported": Bool(
+            "Whether to return the URL and QR code of a generated key. They cannot be read later.", default=True
+        ),
+        "key_size": Int("Size of a generated secret in bytes.", default=20),
         "key": Text("The secret in base32.", secret=True),
-        "issuer": Text("Who asks for the codes.", common=True),
-        "account_name": Text("Whose codes they are.", common=True),
-        "period": Duration("How long a code lasts.", default=30),
-        "algorithm": Text("Hash of the codes.", default="SHA1", choices=tuple(ALGORITHMS)),
+        "issuer": Text("Name of the issuing organization.", common=True),
+        "account_name": Text("Name of the account that the key belongs to.", common=True),
+        "period": Duration("How long a code is valid.", default=30),
+        "algorithm": Text("Hash algorithm of the codes.", default="SHA1", choices=tuple(ALGORITHMS)),
         "digits": Int("Digits of a code: 6 or 8.", default=6, choices=(6, 8)),
         "skew": Int("How many periods before and after are accepted: 0 or 1.", default=1, choices=(0, 1)),
-        "qr_size": Int("Pixels a side of the QR code; 0 for none.", default=200),
+        "qr_size": Int("Size of the QR code in pixels; 0 for none.", default=200),
         "url": Text(
-            "An otpauth:// URL with secret and settings, which hold before other fields.", secret=True, common=True
+            "An otpauth:// URL with the secret and settings, which override the other fields.", secret=True, common=True
         ),
     },
     describe=_describe_key,
     write=write,
     setting=False,
-    help="Make, read and delete keys.",
+    help="Create, read and delete keys.",
     list_help="List the names of keys.",
 )

@@ -20,7 +20,7 @@ from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
     name="transit",
-    summary="Encrypts, signs and hashes data without keeping them.",
+    summary="Encrypts, signs and hashes data without storing it.",
     make=TransitEngine,
     paths=(
         *encrypt.PATHS,
@@ -37,6 +37,6 @@ ENGINE = EngineType(
         *tools.PATHS,
     ),
     periodic=rotate_due_keys,
-    help="Keys stay in the engine: callers send what is to be encrypted, decrypted, signed or verified. Keys have "
-    "versions; rotating adds one, and older ones still decrypt until they are forbidden or trimmed.",
+    help="Keys stay in the engine: callers send the data to encrypt, decrypt, sign or verify. Rotating a "
+    "key adds a version. Older versions still decrypt until they are disallowed or trimmed.",
 )

@@ -276,7 +276,7 @@ class ECDSAVersion(SigningVersion):
         try:
             return private.exchange(ec.ECDH(), peer)
         except ValueError:
-            raise BadRequest("the two keys agree on nothing") from None
+            raise BadRequest("key agreement between the two keys failed") from None
 
     @property
     def _size(self) -> int:

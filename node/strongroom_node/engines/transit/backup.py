@@ -56,7 +56,7 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     if "name" in request.fields:
         name = request.fields["name"]
     if not is_name(name):
-        raise BadRequest(f"{_RESTORED}it has no name that a key can have")
+        raise BadRequest(f"{_RESTORED}it has no valid key name")
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
     made: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
@@ -73,9 +73,9 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "backup": Text("What backup gave.", secret=True, max_length=BULK_LENGTH_MAX),
-    "force": Bool("Whether a key of that name is replaced, with all its versions."),
-    "name": Text("Name of the key; that of the backup if not given."),
+    "backup": Text("The output of the backup endpoint.", secret=True, max_length=BULK_LENGTH_MAX),
+    "force": Bool("Whether to replace an existing key of that name, with all its versions."),
+    "name": Text("Name of the key. Default: the name in the backup."),
 }
 
 PATHS = (

@@ -48,11 +48,13 @@ P = TypeVar("P")
 
 BATCH_FIELDS: Final[dict[str, Field]] = {
     "batch_input": AnyValue(
-        "Items to work on, in place of the fields of one.", max_length=BULK_LENGTH_MAX, max_items=ITEMS_MAX
+        "List of items to process, instead of the fields of a single item.",
+        max_length=BULK_LENGTH_MAX,
+        max_items=ITEMS_MAX,
     )
 }
 STATUS_FIELDS: Final[dict[str, Field]] = {
-    "partial_failure_response_code": Int("Status of an answer in which some items failed and some did not."),
+    "partial_failure_response_code": Int("HTTP status of a response in which only some items failed."),
 }
 
 

@@ -91,7 +91,7 @@ async def create_csr(engine: TransitEngine, request: Request) -> Response | None
     try:
         text = await engine.system.run_blocking(_build_csr, private, key.kind, template)
     except UNREADABLE:
-        raise BadRequest("could not create the csr: the given one has content that cannot be taken over") from None
+        raise BadRequest("could not create the csr: the template has content that cannot be copied") from None
     return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})
 
 
@@ -102,7 +102,7 @@ def parse_chain(text: str) -> list[x509.Certificate]:
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
     except UNREADABLE:
-        raise BadRequest("the certificate chain holds no certificate in PEM, or one that cannot be read") from None
+        raise BadRequest("the certificate chain contains no PEM certificate, or one that cannot be parsed") from None
     if len(chain) > CHAIN_LENGTH_MAX:
         raise BadRequest(f"the certificate chain has more than {CHAIN_LENGTH_MAX} certificates")
     return chain
@@ -153,22 +153,22 @@ PATHS = (
         "keys/{name}/csr",
         fields={
             "name": Text("Name of the key."),
-            "csr": Text("A request in PEM whose subject and extensions are taken over."),
-            "version": Int("Version to sign with; the newest if not given."),
+            "csr": Text("Template CSR in PEM, whose subject and extensions are copied."),
+            "version": Int("Version to sign with. Default: the latest."),
         },
         update=create_csr,
         where=Where.ANY,
         answer=responses.CSR,
-        help="Make a certificate signing request for a key.",
+        help="Create a certificate signing request (CSR) for a key.",
     ),
     Path(
         "keys/{name}/set-certificate",
         fields={
             "name": Text("Name of the key."),
-            "certificate_chain": Text("Certificates in PEM, the key's own first.", required=True),
-            "version": Int("Version that the certificate is for; the newest if not given."),
+            "certificate_chain": Text("Certificate chain in PEM, leaf first.", required=True),
+            "version": Int("Version that the certificate is for. Default: the latest."),
         },
         update=set_certificate,
-        help="Keep the certificate chain of a key.",
+        help="Store the certificate chain of a key.",
     ),
 )

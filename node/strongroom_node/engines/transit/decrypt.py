@@ -176,8 +176,8 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
     "name": Text("Name of the key.", of="keys"),
-    "ciphertext": Text("The ciphertext as it came from encrypting.", max_length=BULK_LENGTH_MAX, common=True),
-    "associated_data": Text("The associated data that were given to encrypt, in base64.", max_length=BULK_LENGTH_MAX),
+    "ciphertext": Text("The ciphertext to decrypt.", max_length=BULK_LENGTH_MAX, common=True),
+    "associated_data": Text("The associated data that was used for encryption, in base64.", max_length=BULK_LENGTH_MAX),
 }
 
 PATHS = (
@@ -206,6 +206,6 @@ PATHS = (
         update=rewrap,
         where=Where.ANY,
         answer=responses.CIPHERTEXT,
-        help="Encrypt ciphertexts anew with the newest version of their key.",
+        help="Re-encrypt ciphertexts with the latest version of their key.",
     ),
 )

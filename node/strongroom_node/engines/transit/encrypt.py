@@ -170,11 +170,13 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
 
 ITEM_FIELDS: Final[dict[str, Field]] = {
     "context": Text("Context of a derived key, in base64."),
-    "key_version": Int("Version to use; the newest if 0."),
+    "key_version": Int("Key version to use; 0 for the latest."),
     "nonce": Ignored("Only Vault 0.6.1's convergent keys take a nonce; here it is part of the ciphertext."),
 }
 PADDING_FIELD: Final = Text("Padding of an RSA key: oaep or pkcs1v15.", default="oaep", choices=PADDING_SCHEMES)
-_ASSOCIATED_FIELD: Final = Text("Data to authenticate and not to encrypt, in base64.", max_length=BULK_LENGTH_MAX)
+_ASSOCIATED_FIELD: Final = Text(
+    "Associated data that is authenticated but not encrypted, in base64.", max_length=BULK_LENGTH_MAX
+)
 
 PATHS = (
     Path(
@@ -185,13 +187,13 @@ PATHS = (
             **STATUS_FIELDS,
             "name": Text("Name of the key.", of="keys"),
             "plaintext": Text(
-                "What to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX, base64=True, common=True
+                "Plaintext to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX, base64=True, common=True
             ),
             "associated_data": _ASSOCIATED_FIELD,
             "padding_scheme": PADDING_FIELD,
             "iv": Ignored("AES-CBC keys are not supported, and no other key type takes an IV."),
-            "type": Text("Type of the key if it is made by this request.", default=KEY_TYPE_DEFAULT),
-            "convergent_encryption": Bool("Whether a key made by this request encrypts the same to the same."),
+            "type": Text("Type of the key, if this request creates it.", default=KEY_TYPE_DEFAULT),
+            "convergent_encryption": Bool("Whether a key that this request creates uses convergent encryption."),
         },
         update=encrypt,
         exists=key_exists,
@@ -205,7 +207,7 @@ PATHS = (
         fields={
             **ITEM_FIELDS,
             "plaintext": Text(
-                '"plaintext" to be shown the data key, "wrapped" to get it encrypted only.',
+                '"plaintext" to return the data key in plaintext too, or "wrapped" for only its ciphertext.',
                 choices=("plaintext", "wrapped"),
             ),
             "name": Text("Name of the key.", of="keys"),
@@ -216,6 +218,6 @@ PATHS = (
         update=generate_data_key,
         where=Where.ANY,
         answer=responses.DATA_KEY,
-        help="Make a data key.",
+        help="Generate a data key.",
     ),
 )

@@ -165,11 +165,11 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
 def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
     kind = KEY_TYPES_BY_NUMBER.get(_require_int(policy["type"]))
     if kind is None:
-        raise BadRequest("the backup is of a type that is not supported")
+        raise BadRequest("the backup has an unsupported key type")
     latest, available = _require_int(policy["latest_version"]), _require_int(policy.get("min_available_version", 0))
     first = available or 1
     if not 0 <= available <= latest <= NUMBER_MAX or not 0 < latest - first + 1 <= VERSIONS_MAX:
-        raise BadRequest("the backup's version numbers do not fit together")
+        raise BadRequest("the backup's version numbers are inconsistent")
     start = _require_int(policy.get("archive_min_version", 0))
     entries = [_find_entry(policy, archive, start, number) for number in range(first, latest + 1)]
     derived, convergent = _read_bool(policy, "derived"), _read_bool(policy, "convergent_encryption")
@@ -178,7 +178,7 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         raise BadRequest("backups with a version template are not supported")
     stored = [_read_version(kind, entry) for entry in entries]
     if derived and not all(one.secret for one in stored):
-        raise BadRequest("the backup is of a derived key without its private half")
+        raise BadRequest("the backup has a derived key without its private key")
     key = TransitKey(
         id="",
         type=kind.name,
@@ -223,11 +223,11 @@ def _check_derivation(
     if derived and not kind.derives:
         raise BadRequest(f"key derivation not supported for keys of type {kind.name}")
     if derived and not 0 <= _require_int(policy.get("kdf", 0)) < len(_KDFS):
-        raise BadRequest("the backup's key derivation function is not known")
+        raise BadRequest("the backup's key derivation function is unknown")
     if not convergent:
         return
     if not derived or kind.family is not KeyFamily.AEAD:
-        raise BadRequest("the backup claims convergent encryption of a key that cannot have it")
+        raise BadRequest("the backup enables convergent encryption for a key that does not support it")
     if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
         raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
     if any(_require_int(entry.get("convergent_version", 0)) != _CONVERGENT for entry in entries):
@@ -268,7 +268,7 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
     secret = decode_base64(entry["key"])
     made = versions.build_record_from_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES]))
     if made.secret != secret:
-        raise BadRequest("the backup has an Ed25519 key whose halves do not belong together")
+        raise BadRequest("the backup has an Ed25519 key whose public and private parts do not match")
     return made
 
 
@@ -315,14 +315,14 @@ def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
 
 def _require_int(value: object) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise BadRequest("the backup has something else where a number belongs")
+        raise BadRequest("the backup has a non-numeric value where a number is expected")
     return value
 
 
 def _read_bool(policy: dict[str, Any], name: str) -> bool:
     value = policy.get(name, False)
     if not isinstance(value, bool):
-        raise BadRequest("the backup has something else where true or false belongs")
+        raise BadRequest("the backup has a non-boolean value where a boolean is expected")
     return value
 
 

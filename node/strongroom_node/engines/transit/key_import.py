@@ -54,7 +54,7 @@ async def _read_imported_version(engine: TransitEngine, request: Request, kind: 
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
     stored = await engine.system.run_blocking(lambda: parse_key_material(kind, unwrap_key(wrapping, blob, algorithm)))
     if public and parse_public_key(kind, public).public != stored.public:
-        raise BadRequest("public_key is not that of the key in ciphertext")
+        raise BadRequest("public_key does not match the key in ciphertext")
     return stored
 
 
@@ -75,7 +75,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         )
     stored = await _read_imported_version(engine, request, kind)
     if derived and not stored.secret:
-        raise BadRequest("a derived key cannot be imported as its public half")
+        raise BadRequest("a derived key cannot be imported as a public key only")
     key = TransitKey(
         id=generate_key_id(),
         type=kind.name,
@@ -97,7 +97,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
 async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
     with engine.view.transaction() as tx:
         if KEYS.get(tx, name) is not None:
-            raise BadRequest(f"a key named {name} was made meanwhile")
+            raise BadRequest(f"a key named {name} was created concurrently")
         put_new_version(tx, name, None, key, stored)
     await tx.commit()
 
@@ -112,7 +112,7 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
         raise BadRequest(_NOT_IMPORTED)
     stored = await _read_imported_version(engine, request, key.kind)
     if key.derived and not stored.secret:
-        raise BadRequest("a derived key cannot be imported as its public half")
+        raise BadRequest("a derived key cannot be imported as a public key only")
     if "version" in request.fields:
         await _add_private_key(engine, name, key, int(request.fields["version"]), stored)
     else:
@@ -206,8 +206,8 @@ def _read_peer_key(text: str, kind: KeyType) -> ec.EllipticCurvePublicKey:
 _SOURCE_FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key."),
     "ciphertext": Text("The key, wrapped for the mount's wrapping key, in base64.", secret=True),
-    "public_key": Text("The public half in PEM, in place of the whole key."),
-    "hash_function": Text("Hash of the wrapping's OAEP: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256"),
+    "public_key": Text("Public key in PEM, to import without the private key."),
+    "hash_function": Text("OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256"),
 }
 
 PATHS = (
@@ -217,35 +217,37 @@ PATHS = (
             **_SOURCE_FIELDS,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES)),
             "derived": Bool("Whether every use of the key needs a context."),
-            "exportable": Bool("Whether the key may be exported; cannot be taken back."),
-            "allow_plaintext_backup": Bool("Whether the key may be backed up; cannot be taken back."),
-            "allow_rotation": Bool("Whether versions may be added that were not imported."),
-            "auto_rotate_period": Duration("How often the key rotates by itself; needs `allow_rotation`."),
+            "exportable": Bool("Whether the key may be exported. Cannot be undone."),
+            "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),
+            "allow_rotation": Bool("Whether the imported key may be rotated, which generates new versions."),
+            "auto_rotate_period": Duration("Time between automatic rotations; requires `allow_rotation`."),
             "context": Text("Not used.", deprecated=True),
         },
         update=import_key,
-        help="Make a key of one that was made elsewhere.",
+        help="Import an external key.",
     ),
     Path(
         "keys/{name}/import_version",
         fields={
             **_SOURCE_FIELDS,
-            "version": Int("Version to complete; if not given the newest that lacks it, or a new one."),
+            "version": Int(
+                "Version to add the private key to. Default: the latest if it lacks one, else a new version."
+            ),
         },
         update=import_version,
-        help="Add a version that was made elsewhere.",
+        help="Import a new version of an imported key.",
     ),
     Path(
         "derive-key/{name}",
         fields={
-            "name": Text("Name of the key to make, or to add a version to."),
-            "base_key_name": Text("Name of our key that takes part, of type ECDSA."),
-            "base_key_version": Int("Its version; the newest if 0."),
-            "peer_public_key": Text("The other's public key in PEM."),
-            "derived_key_type": Text("Type of the key to make.", default=KEY_TYPE_DEFAULT),
+            "name": Text("Name of the key to create, or to add a version to."),
+            "base_key_name": Text("Name of this mount's ECDSA key for the key agreement."),
+            "base_key_version": Int("Version of the base key; 0 for the latest."),
+            "peer_public_key": Text("The peer's public key in PEM."),
+            "derived_key_type": Text("Type of the key to create.", default=KEY_TYPE_DEFAULT),
             "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
         },
         update=derive_key,
-        help="Make a key of what two others agree on.",
+        help="Derive a symmetric key by ECDH key agreement.",
     ),
 )

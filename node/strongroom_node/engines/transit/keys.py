@@ -237,14 +237,14 @@ PATHS = (
             "name": _NAME,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=tuple(KEY_TYPES), common=True),
             "derived": Bool("Whether every use of the key needs a context."),
-            "convergent_encryption": Bool("Whether the same text encrypts to the same; needs `derived`."),
-            "exportable": Bool("Whether the key may be exported; cannot be taken back."),
-            "allow_plaintext_backup": Bool("Whether the key may be backed up; cannot be taken back."),
+            "convergent_encryption": Bool("Whether equal plaintexts give equal ciphertexts; requires `derived`."),
+            "exportable": Bool("Whether the key may be exported. Cannot be undone."),
+            "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),
             "auto_rotate_period": Duration(
-                "How often the key rotates by itself: 0 for never, or an hour or more.", common=True
+                "Time between automatic rotations: at least an hour, or 0 for never.", common=True
             ),
-            "key_size": Int("Bytes of a key of type hmac."),
-            "context": Text("Context whose public key is shown, in base64.", query=True),
+            "key_size": Int("Size in bytes of a key of type hmac."),
+            "context": Text("Context for which to return the derived public key, in base64.", query=True),
             **MANAGED_KEY_FIELDS,
             **_POST_QUANTUM_FIELDS,
         },
@@ -252,19 +252,19 @@ PATHS = (
         write=create,
         delete=delete,
         answer=responses.KEY,
-        help="Make, read and delete keys.",
+        help="Create, read and delete keys.",
         list_help="List the names of keys.",
     ),
     Path(
         "keys/{name}/soft-delete",
         fields={"name": _NAME},
         delete=soft_delete,
-        help="Refuse to use a key until it is restored.",
+        help="Soft-delete a key, which makes it unusable until it is restored.",
     ),
     Path(
         "keys/{name}/soft-delete-restore",
         fields={"name": _NAME},
         update=restore_soft_deleted,
-        help="Bring a soft-deleted key back into use.",
+        help="Restore a soft-deleted key.",
     ),
 )

@@ -104,7 +104,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key.", of="keys"),
     "input": Text("Data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "algorithm": Text("sha1, sha2-224 to sha2-512, or sha3-224 to sha3-512.", default=HASH_DEFAULT),
-    "key_version": Int("Version to use; the newest if 0."),
+    "key_version": Int("Key version to use; 0 for the latest."),
 }
 
 PATHS = (
@@ -114,14 +114,14 @@ PATHS = (
         update=generate_hmac,
         where=Where.ANY,
         answer=responses.HMAC,
-        help="Make an HMAC of data.",
+        help="Generate the HMAC of data.",
     ),
     Path(
         "hmac/{name}/{urlalgorithm}",
-        fields={**_FIELDS, "urlalgorithm": Text("Hash algorithm; wins over the body's.")},
+        fields={**_FIELDS, "urlalgorithm": Text("Hash algorithm; overrides the one in the body.")},
         update=generate_hmac,
         where=Where.ANY,
         answer=responses.HMAC,
-        help="Make an HMAC of data.",
+        help="Generate the HMAC of data.",
     ),
 )

@@ -101,7 +101,7 @@ class CipherVersion(KeyVersion):
     def _create_cipher(self, secret: bytes) -> AEADCipher:
         make = self.kind.cipher
         if make is None:
-            raise ValueError(f"{self.kind.name} is no cipher")
+            raise ValueError(f"{self.kind.name} is not a cipher")
         return make(secret)
 
     def encrypt(

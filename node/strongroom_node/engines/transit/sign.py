@@ -189,25 +189,27 @@ def _is_signature_batch(items: list[VerifyItem]) -> bool:
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
     "name": Text("Name of the key.", of="keys"),
-    "input": Text("What is signed, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
+    "input": Text("The input data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "context": Text("Context of a derived key, in base64."),
     "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none.", default=HASH_DEFAULT),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),
-    "prehashed": Bool("Whether the input is a hash already."),
-    "signature_algorithm": Text("Of RSA: pss or pkcs1v15.", default="pss"),
-    "marshaling_algorithm": Text("asn1, or jws for base64url and bare numbers.", default="asn1"),
-    "salt_length": Text("Of RSA with pss: auto, hash or a number of bytes.", default="auto"),
+    "prehashed": Bool("Whether the input is already hashed."),
+    "signature_algorithm": Text("RSA signature scheme: pss or pkcs1v15.", default="pss"),
+    "marshaling_algorithm": Text(
+        "Signature encoding: asn1, or jws for base64url and concatenated r and s.", default="asn1"
+    ),
+    "salt_length": Text("Salt length for RSA-PSS: auto, hash or a number of bytes.", default="auto"),
     "signature_context": Unsupported(_PURE_ED25519),
 }
-_SIGN_FIELDS: Final[dict[str, Field]] = {**_FIELDS, "key_version": Int("Version to use; the newest if 0.")}
+_SIGN_FIELDS: Final[dict[str, Field]] = {**_FIELDS, "key_version": Int("Key version to use; 0 for the latest.")}
 _VERIFY_FIELDS: Final[dict[str, Field]] = {
     **_FIELDS,
-    "signature": Text("The signature as it came from signing.", common=True),
-    "hmac": Text("The HMAC as it came from making it.", common=True),
+    "signature": Text("The signature to verify.", common=True),
+    "hmac": Text("The HMAC to verify.", common=True),
     "cmac": Unsupported("CMAC keys are not supported; use an HMAC."),
     "mac_length": Ignored("It applies to CMAC keys, which are not supported."),
 }
-_ALGORITHM: Final = Text("Hash algorithm; wins over the body's.")
+_ALGORITHM: Final = Text("Hash algorithm; overrides the one in the body.")
 
 PATHS = (
     Path(

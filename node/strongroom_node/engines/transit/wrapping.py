@@ -95,7 +95,7 @@ def unwrap_key(wrapping: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorith
     try:
         return keywrap.aes_key_unwrap_with_padding(ephemeral, blob[size:])
     except (keywrap.InvalidUnwrap, ValueError):
-        raise BadRequest("the key does not unwrap") from None
+        raise BadRequest("the key cannot be unwrapped") from None
 
 
 # --- key material
@@ -222,7 +222,7 @@ def _wrap_versions(
 _BYOK_FIELDS: Final[dict[str, Field]] = {
     "destination": Text("Name of the key to wrap for, of type RSA."),
     "source": Text("Name of the key to export."),
-    "hash": Text("Hash of the wrapping's OAEP: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256", query=True),
+    "hash": Text("OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.", default="SHA256", query=True),
 }
 
 PATHS = (
@@ -232,20 +232,20 @@ PATHS = (
         where=Where.ACTIVE,
         answer=responses.WRAPPING_KEY,
         side_effects=True,
-        help="Read the public key that keys to import are wrapped for.",
+        help="Read the public key for wrapping keys to import.",
     ),
     Path(
         "byok-export/{destination}/{source}",
         fields=_BYOK_FIELDS,
         read=export_wrapped,
         answer=responses.EXPORT,
-        help="Export a key, wrapped for another.",
+        help="Export a key, wrapped for another key.",
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",
         fields={**_BYOK_FIELDS, "version": Text("Number of a version, or latest.")},
         read=export_wrapped,
         answer=responses.EXPORT,
-        help="Export one version of a key, wrapped for another.",
+        help="Export one version of a key, wrapped for another key.",
     ),
 )

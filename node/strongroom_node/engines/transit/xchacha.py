@@ -39,7 +39,7 @@ class XChaCha20Poly1305:
 
     def __init__(self, key: bytes) -> None:
         if len(key) != KEY_BYTES:
-            raise ValueError(f"the key has {KEY_BYTES} bytes")
+            raise ValueError(f"the key must have {KEY_BYTES} bytes")
         self._key = key
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
@@ -52,7 +52,7 @@ class XChaCha20Poly1305:
 
     def _inner(self, nonce: bytes) -> ChaCha20Poly1305:
         if len(nonce) != NONCE_BYTES:
-            raise ValueError(f"the nonce has {NONCE_BYTES} bytes")
+            raise ValueError(f"the nonce must have {NONCE_BYTES} bytes")
         return ChaCha20Poly1305(hchacha20(self._key, nonce[:16]))
 
 

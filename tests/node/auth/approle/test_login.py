@@ -114,7 +114,7 @@ async def test_renewal_follows_the_role(roles):
     answer = (await ENGINE.renew_login(roles.engine, request)).login
     assert (answer.token.ttl, answer.token.max_ttl) == (60, 120)
     await roles.request("delete", "role/web")
-    with pytest.raises(BadRequest, match="does not exist any more"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(roles.engine, request)
 
 

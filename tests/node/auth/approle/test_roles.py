@@ -18,8 +18,8 @@ async def test_a_role_keeps_what_an_update_does_not_give(roles):
     ("given", "told"),
     [
         ({"role_id": "taken"}, "role_id already in use"),
-        ({"role_id": ""}, "role_id has 1 to"),
-        ({"role_id": "x" * 257}, "role_id has 1 to"),
+        ({"role_id": ""}, "role_id must have 1 to"),
+        ({"role_id": "x" * 257}, "role_id must have 1 to"),
         ({"bind_secret_id": False}, "at least one constraint"),
         ({"secret_id_num_uses": -1}, "secret_id_num_uses cannot be negative"),
         ({"secret_id_bound_cidrs": "nonsense"}, "error parsing address"),

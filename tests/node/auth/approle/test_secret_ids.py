@@ -52,10 +52,10 @@ async def test_an_accessor_of_one_role_is_nothing_in_another(roles):
         ({"num_uses": -1}, "num_uses cannot be negative"),
         ({"ttl": 0}, "ttl cannot be longer"),
         ({"ttl": "11m"}, "ttl cannot be longer"),
-        ({"cidr_list": "192.0.2.0/24"}, "not within what the role allows"),
-        ({"cidr_list": "0.0.0.0/0"}, "not within what the role allows"),
-        ({"token_bound_cidrs": "::/0"}, "not within what the role allows"),
-        ({"metadata": {"k": "v" * 4096}}, "metadata has at most"),
+        ({"cidr_list": "192.0.2.0/24"}, "not a subset of the role"),
+        ({"cidr_list": "0.0.0.0/0"}, "not a subset of the role"),
+        ({"token_bound_cidrs": "::/0"}, "not a subset of the role"),
+        ({"metadata": {"k": "v" * 4096}}, "metadata must have at most"),
     ],
 )
 async def test_a_secret_id_reaches_no_further_than_its_role(roles, given, told):

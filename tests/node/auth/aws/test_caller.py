@@ -64,7 +64,7 @@ def refused(given, client=None, **changes):
     ],
 )
 def test_only_one_question_is_asked(body):
-    assert "nothing else" in refused(proof(ANYBODY, body=body))
+    assert "only the GetCallerIdentity" in refused(proof(ANYBODY, body=body))
 
 
 @pytest.mark.parametrize(

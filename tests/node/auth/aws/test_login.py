@@ -130,7 +130,7 @@ async def test_renewal_looks_at_the_role_again(mount, aws):
     with pytest.raises(PermissionDenied, match="does not belong"):
         await ENGINE.renew_login(mount.engine, asked)
     await mount.request("delete", "role/r")
-    with pytest.raises(BadRequest, match="does not exist"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(mount.engine, asked)
 
 

@@ -61,7 +61,7 @@ async def test_who_is_turned_away(cert, authority):
     with pytest.raises(BadRequest, match="no client certificate found"):
         await cert.request("update", "login")
     for broken in (b"nonsense", authority.issue().der[:-1], authority.issue(names=[x509.DNSName("a")] * 2).der + b"x"):
-        with pytest.raises(BadRequest, match="cannot be read"):
+        with pytest.raises(BadRequest, match="cannot be parsed"):
             await cert.request("update", "login", certificates=[broken])
     with pytest.raises(PermissionDenied):
         await cert.login(authority.issue())
@@ -107,5 +107,5 @@ async def test_renewal_needs_the_same_key(cert, authority):
     with pytest.raises(BadRequest, match="policies have changed"):
         await renew(cert, answer, policies=("default", "ops"))
     await cert.request("delete", "certs/web")
-    with pytest.raises(BadRequest, match="does not exist any more"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await renew(cert, answer, ann)

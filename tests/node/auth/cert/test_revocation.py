@@ -142,7 +142,7 @@ async def test_lists_that_are_none(cert, authority):
     for given, told in (
         ({}, "one of 'crl' or 'url' must be provided"),
         ({"crl": "nonsense"}, "failed to parse CRL"),
-        ({"crl": pem(forged)}, "not signed by the authority"),
+        ({"crl": pem(forged)}, "not signed by its issuer"),
         ({"crl": "x" * (4 << 20) + "x"}, "limit of 4194304 characters"),
         ({"url": "file:///etc/passwd"}, "failed to fetch CRL"),
     ):
@@ -202,7 +202,7 @@ async def test_a_list_that_was_checked_takes_the_place_of_one_that_could_not_be(
     for body in (forged, forged, authority.revoke(ann)):
         server.answer("GET", "crl", body)
     answer = await cert.request("update", "crls/one", {"url": f"{server.address}/v1/crl"})
-    assert "signature was not checked" in str(answer.headers)
+    assert "signature was not verified" in str(answer.headers)
     await ENGINE.periodic(cert.engine)
     await cert.role("web", authority)
     cert.clock.advance(3600)
@@ -216,7 +216,7 @@ async def test_a_list_that_was_checked_takes_the_place_of_one_that_could_not_be(
 async def test_an_authority_may_spell_its_name_otherwise_in_its_lists(cert, authority):
     ann = authority.issue("ann")
     await cert.role("web", authority)
-    with pytest.raises(BadRequest, match="not signed by the authority"):
+    with pytest.raises(BadRequest, match="not signed by its issuer"):
         await cert.request("update", "crls/one", {"crl": pem(Authority().revoke(name=subject("ROOT")))})
     await cert.request("update", "crls/one", {"crl": pem(authority.revoke(ann, name=subject("ROOT")))})
     with pytest.raises(BadRequest, match="no chain matching"):

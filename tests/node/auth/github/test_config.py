@@ -29,7 +29,7 @@ async def test_an_organization_that_cannot_be_looked_up_is_told(mount):
     ("given", "told"),
     [
         ({"organization": ""}, "required"),
-        ({"organization": "../user"}, "no GitHub name"),
+        ({"organization": "../user"}, "not a valid GitHub name"),
         ({"base_url": "ftp://x.test"}, "base_url"),
         ({"base_url": "https://user:pw@x.test/"}, "base_url"),
         ({"token_ttl": 2, "token_max_ttl": 1}, "token_ttl"),

@@ -72,7 +72,7 @@ async def test_pages_are_asked_for_and_links_not_followed(mount, github):
 async def test_who_is_no_member_is_refused(mount, github):
     with pytest.raises(PermissionDenied, match="not part of required org"):
         await login(mount, github.token("eve", ["other"], {"other": ["dev"]}))
-    with pytest.raises(PermissionDenied, match="does not know"):
+    with pytest.raises(PermissionDenied, match="rejected the token"):
         await login(mount, "ghp_unknown")
     assert github.asked[-1].path == "/user", "a bad token costs one question"
 

@@ -85,7 +85,7 @@ def test_what_is_no_token(text):
 @pytest.mark.parametrize("payload", ["[]", "null", "x", "[" * 60_000])
 def test_claims_are_an_object(payload):
     token = SignedToken(jws.serialize_compact({"alg": "ES256"}, payload, EC))
-    with pytest.raises(BadRequest, match="no JSON object"):
+    with pytest.raises(BadRequest, match="not a JSON object"):
         token.verify_claims([public(EC)], ALGORITHMS)
 
 
@@ -96,7 +96,7 @@ def test_a_set_of_keys():
     assert SignedToken(signed(OTHER, "RS256", kid="one")).has_known_key_id(known[1:])
     assert not SignedToken(signed(OTHER, "RS256", kid="two")).has_known_key_id(known[1:])
     for document in ([], {}, {"keys": {}}, {"keys": [{}] * 101}, None):
-        with pytest.raises(ValueError, match="set of keys"):
+        with pytest.raises(ValueError, match="not a JWKS"):
             parse_jwks(document)
 
 

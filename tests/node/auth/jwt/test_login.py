@@ -68,7 +68,7 @@ async def test_a_provider_that_is_away_is_told_as_such(issued, provider, monkeyp
     monkeypatch.setattr(
         issued.engine.require_issuer().provider._config.__class__, "jwks_url", "https://127.0.0.1:1/jwks"
     )
-    with pytest.raises(UpstreamFailed, match="the provider cannot be asked"):
+    with pytest.raises(UpstreamFailed, match="the request to the provider failed"):
         await issued.login(provider.sign())
 
 
@@ -99,7 +99,7 @@ async def test_renewal_follows_the_role(issued):
     answer = (await ENGINE.renew_login(issued.engine, request)).login
     assert (answer.token.ttl, answer.token.max_ttl) == (60, 120)
     await issued.request("delete", "role/dev")
-    with pytest.raises(BadRequest, match="does not exist any more"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(issued.engine, request)
 
 

@@ -127,7 +127,7 @@ async def test_a_code_of_another_login_is_worth_nothing(people, provider):
         ({"aud": ["strongroom", "another"], "azp": "another"}, "another client"),
         ({"iss": "https://evil.example"}, "issuer"),
         ({"exp": 1}, "expired"),
-        ({"auth_time": 1}, "log in at the provider again"),
+        ({"auth_time": 1}, "reauthenticate with the provider"),
         ({"auth_time": None}, "auth_time"),
         ({"email": None}, '"email" not found'),
         ({"sub": "bob"}, "subject"),
@@ -144,7 +144,7 @@ async def test_an_id_token_is_for_this_login(people, provider, claims, told):
 
 async def test_a_role_may_demand_another_audience_too(people, provider):
     await people.request("update", "role/people", {"bound_audiences": "vault"})
-    with pytest.raises(BadRequest, match="none of the role's"):
+    with pytest.raises(BadRequest, match="does not match any of the role's"):
         await people.finish(provider.browse(await people.begin()))
     provider.claims = {"aud": ["strongroom", "vault"]}
     assert await people.finish(provider.browse(await people.begin()))
@@ -172,7 +172,7 @@ async def test_a_document_leads_nowhere_inside(people, provider, endpoint, addre
     if endpoint == "userinfo_endpoint":
         assert await people.finish(back), "the token has all that is needed"
         return
-    with pytest.raises(BadRequest, match="only the operator may name"):
+    with pytest.raises(BadRequest, match="only an operator may configure"):
         await people.finish(back)
 
 

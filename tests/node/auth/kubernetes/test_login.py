@@ -277,7 +277,7 @@ async def test_an_api_that_fails_is_not_the_callers_mistake(mount, cluster):
             "rejects token_reviewer_jwt",
         ),
         ({"kubernetes_host": f"{cluster.address}/elsewhere", "token_reviewer_jwt": "reviewer-token"}, "status 404"),
-        ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "holds no certificate"),
+        ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "contains no certificate"),
     ):
         await mount.request("update", "config", config)
         with pytest.raises(UpstreamFailed, match=told) as caught:
@@ -307,7 +307,7 @@ async def test_renewal_needs_the_role(mount, cluster):
     await mount.request("update", "role/web", {"token_ttl": 60})
     assert (await ENGINE.renew_login(mount.engine, asked)).login.token.ttl == 60
     await mount.request("delete", "role/web")
-    with pytest.raises(BadRequest, match="does not exist"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(mount.engine, asked)
 
 
@@ -324,7 +324,7 @@ async def test_renewal_needs_the_account(mount, cluster, made_anew):
     if made_anew:
         cluster.token(uid="u-2")
     for kept in ({}, {"jwt": ""}):
-        with pytest.raises(PermissionDenied, match="does not exist any more"):
+        with pytest.raises(PermissionDenied, match="no longer exists"):
             await ENGINE.renew_login(mount.engine, renewal(answer, **kept))
 
 

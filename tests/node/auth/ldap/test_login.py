@@ -188,7 +188,7 @@ async def test_renewal_asks_the_directory_again(ldap):
     with pytest.raises(BadRequest, match=WRONG):
         await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "dev"))
     answer.internal.clear()
-    with pytest.raises(BadRequest, match="does not come from a login"):
+    with pytest.raises(BadRequest, match="was not issued by a login"):
         await ENGINE.renew_login(ldap.engine, renewal(answer, "default", "dev"))
 
 

@@ -89,13 +89,13 @@ async def test_another_password_that_is_configured_meanwhile_stays(account, monk
     real = Connection.set_password
 
     async def slowly(self, dn, password):
-        with pytest.raises(BadRequest, match="under way"):
+        with pytest.raises(BadRequest, match="in progress"):
             await account.request("update", "config/rotate-root")
         await account.configure(bindpass="by hand")
         await real(self, dn, password)
 
     monkeypatch.setattr(Connection, "set_password", slowly)
-    with pytest.raises(BadRequest, match="another bindpass was configured meanwhile"):
+    with pytest.raises(BadRequest, match="bindpass was modified concurrently"):
         await account.request("update", "config/rotate-root")
     assert passwords(account) == ("by hand", "")
 

@@ -50,7 +50,7 @@ async def why_no_answer(server, name, password):
         with pytest.raises(RADIUSTimeout) as caught:
             await is_password_accepted(of(server, read_timeout=seconds), name, password)
         told = str(caught.value)
-        if "in time" not in told:
+        if "timed out" not in told:
             break
     return told
 
@@ -95,7 +95,7 @@ async def test_lost_datagrams_are_sent_again(fake, monkeypatch):
     assert await is_password_accepted(of(fake), "ann", "ann-pw")
     assert len({question.authenticator for question in fake.asked}) == 1
     fake.answer = lambda question: []
-    with pytest.raises(RADIUSTimeout, match="in time"):
+    with pytest.raises(RADIUSTimeout, match="timed out"):
         await is_password_accepted(of(fake, read_timeout=0.05), "ann", "ann-pw")
 
 

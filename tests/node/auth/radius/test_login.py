@@ -116,7 +116,7 @@ async def test_who_is_turned_away(radius, fake, monkeypatch):
     fake.answer = lambda question: []
     for trouble in ({"read_timeout": 0.01}, {"host": "a..b"}):
         await radius.use(fake, **trouble)
-        with pytest.raises(BadRequest, match="did not answer"):
+        with pytest.raises(BadRequest, match="did not respond"):
             await radius.login("ann", "ann-pw")
     assert radius.engine.waiting == 0
     monkeypatch.setattr(login, "LOGINS_IN_FLIGHT_MAX", 0)
@@ -136,7 +136,7 @@ async def test_renewal_asks_the_server_again(radius, fake):
     assert await renew(**answer.internal)
     with pytest.raises(BadRequest, match="access denied"):
         await renew(password="of last month")
-    with pytest.raises(BadRequest, match="does not come from a login"):
+    with pytest.raises(BadRequest, match="was not issued by a login"):
         await renew()
     await radius.request("update", "users/ann", {"policies": "other"})
     with pytest.raises(BadRequest, match="policies have changed"):

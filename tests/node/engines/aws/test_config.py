@@ -22,7 +22,7 @@ async def test_a_secret_key_is_given_once(node):
     await node.ask("update", "aws/config/root", region="eu-west-1", **KEYS)
     await node.ask("update", "aws/config/root", region="eu-west-2", access_key="AKIA")
     assert (await node.ask("read", "aws/config/root")).data["region"] == "eu-west-2"
-    assert "belong together" in str(await node.refusal("update", "aws/config/root", access_key="AKIB"))
+    assert "provided together" in str(await node.refusal("update", "aws/config/root", access_key="AKIB"))
 
 
 async def test_omitted_fields_keep_their_values(node):
@@ -41,7 +41,7 @@ async def test_an_endpoint_without_a_scheme_means_https(node, aws):
 
 async def test_refused(node):
     for fields, reason in (
-        ({"access_key": "AKIA"}, "belong together"),
+        ({"access_key": "AKIA"}, "provided together"),
         ({"iam_endpoint": "ftp://x"}, "iam_endpoint is not a URL"),
         ({"username_template": "{{ .Nobody }}"}, r"no field \.Nobody"),
         ({"sts_fallback_endpoints": "ftp://x"}, "sts_fallback_endpoints is not a URL"),

@@ -75,7 +75,7 @@ async def test_a_wrong_second_factor_is_the_callers_mistake(node, aws):
 
 async def test_what_aws_never_makes_is_not_asked_for(node, aws):
     await role(node, "session_token")
-    assert "shorter than 900 seconds" in (await node.refusal("read", "aws/creds/r", ttl="14m")).messages[0]
+    assert "duration of at least 900 seconds" in (await node.refusal("read", "aws/creds/r", ttl="14m")).messages[0]
     assert not aws.calls
 
 

@@ -125,7 +125,7 @@ async def test_a_lease_that_ends_before_aws_shows_its_user(node, aws, moto):
     missing = {f"n{number}": "NoSuchEntity" for number in range(1, 6)}
     aws.begin(**missing)
     refusal = await node.refusal("update", "sys/leases/revoke", lease_id=made.secret.lease_id, sync=True)
-    assert "may not show the new user yet" in refusal.messages[0]
+    assert "may not have propagated" in refusal.messages[0]
     assert there(moto) == [user]
     node.time += 61
     await remove_all(node)

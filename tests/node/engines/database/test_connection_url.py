@@ -51,7 +51,7 @@ def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
 
 @pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
 def test_no_file_of_the_node_is_read(option):
-    with pytest.raises(BadRequest, match=f"{option} would be a file of the node"):
+    with pytest.raises(BadRequest, match=f"{option} would read a file on the node"):
         parse_postgresql_url(f"{SAFE}?{option}=/a/file")
 
 
@@ -165,7 +165,7 @@ async def test_a_hidden_password_is_sent_to_no_other_host():
         details = (await node.ask("read", "database/config/pg")).data["connection_details"]
         assert details["max_connection_lifetime"] == "1m30s", "Terraform takes a text only"
         elsewhere = SAFE.replace("@one", "@other")
-        assert "give the password too" in str(
+        assert "provide the password too" in str(
             await node.refusal("update", "database/config/pg", connection_url=elsewhere, **kind)
         )
         await node.ask(

@@ -64,7 +64,7 @@ async def test_a_nul_does_not_make_the_database_look_away(node, ask):
     assert ask("SELECT 1", made.data["username"], made.data["password"]) == [(1,)]
     await revoke(node, made)
     await node.ask("update", "database/roles/odd", db_name="pg", creation_statements='CREATE ROLE "{{name}}"; --\0')
-    assert "a statement has a NUL in it" in str(await node.refusal("read", "database/creds/odd"))
+    assert "a statement contains a NUL character" in str(await node.refusal("read", "database/creds/odd"))
     assert ask(USERS) == []
     await revoke(node, await node.ask("read", "database/creds/readonly"))
 
@@ -127,7 +127,7 @@ async def test_users_without_a_lease_are_listed_and_removed(node, ask):
     await node.ask("update", f"sys/leases/revoke-force/{lost.secret.lease_id}")
     name = lost.data["username"]
     assert (await node.ask("list", "database/unleased/pg")).data["keys"] == [name]
-    assert "there is a lease" in str(await node.refusal("delete", f"database/unleased/pg/{kept.data['username']}"))
+    assert "still has a lease" in str(await node.refusal("delete", f"database/unleased/pg/{kept.data['username']}"))
     await node.ask("delete", f"database/unleased/pg/{name}")
     assert ask(USERS) == [(kept.data["username"],)]
     await node.ask("update", "database/roles/readonly", revocation_statements="")
@@ -324,7 +324,7 @@ async def test_the_name_of_a_user_that_somebody_else_removed_can_be_freed(node, 
     await connect(node, postgres.address, username_template="v-always-the-same")
     made = await node.ask("read", "database/creds/readonly")
     freeing = "delete", "database/unleased/pg/v-always-the-same"
-    assert "there is a lease" in str(await node.refusal(*freeing))
+    assert "still has a lease" in str(await node.refusal(*freeing))
     await node.ask("update", "database/roles/readonly", revocation_statements="SELECT no_such_function()")
     await node.ask("update", f"sys/leases/revoke-force/{made.secret.lease_id}")
     await node.ask("update", "database/roles/readonly", revocation_statements="")

@@ -105,7 +105,7 @@ async def test_users_of_others_stay_and_are_not_listed(node, mariadb):
     assert 'user "app" already exists' in str(await node.refusal("read", "database/creds/app"))
     assert rows(mariadb, "SELECT 1", "app", "first") == ((1,),)
     assert isinstance(await node.refusal("list", "database/unleased/my"), NotFound)
-    assert "was not made here" in str(await node.refusal("delete", "database/unleased/my/app"))
+    assert "was not created by this mount" in str(await node.refusal("delete", "database/unleased/my/app"))
     rows(mariadb, "DROP USER app@'%'")
 
 

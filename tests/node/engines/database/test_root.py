@@ -73,7 +73,7 @@ async def test_a_configuration_that_is_written_again_leaves_the_rotated_password
     assert "written" not in str(await owned.ask("read", "database/config/pg"))
     ask("ALTER ROLE root_of_pg PASSWORD 'second'")
     refusal = await owned.refusal("update", "database/config/pg", password="second", verify_connection=True)
-    assert "only another one is taken" in str(refusal)
+    assert "provide a different one" in str(refusal)
 
 
 async def test_a_rotated_password_that_somebody_writes_is_the_one_given_last(owned, ask):
@@ -93,7 +93,7 @@ async def test_an_old_password_sends_a_hidden_one_to_no_other_host(owned, postgr
         for given in ({"password": "first"}, {"connection_url": f"postgresql://root_of_pg:first@{other.address}/app"}):
             url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{other.address}/app"
             refusal = await owned.refusal("update", "database/config/pg", **{"connection_url": url, **given})
-            assert "sent to no other host" in str(refusal)
+            assert "never sent to another host" in str(refusal)
         assert not other.accepted
 
 

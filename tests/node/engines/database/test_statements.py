@@ -78,7 +78,7 @@ def test_statements_come_as_texts_arrays_and_base64():
 
 @pytest.mark.parametrize("text", ["SELECT 'a", 'SELECT "a', "DO $a$ x $b$", "SELECT E'a\\'"])
 def test_a_text_without_an_end_is_refused(text):
-    with pytest.raises(StatementInvalid, match="has no end"):
+    with pytest.raises(StatementInvalid, match="unterminated"):
         parse_statements([text], POSTGRESQL)
 
 
@@ -99,7 +99,7 @@ def test_values_are_spelled_for_their_place():
     assert filled("CREATE ROLE {{name}}", name="app_1") == ["CREATE ROLE app_1"]
     with pytest.raises(StatementInvalid, match=r"no \{\{password"):
         filled("SELECT '{{password}}'", name="x")
-    with pytest.raises(StatementInvalid, match="quotes in it"):
+    with pytest.raises(StatementInvalid, match="contains this delimiter"):
         filled("DO $$ {{name}} $$", name="a$$b")
 
 

@@ -95,7 +95,7 @@ async def test_a_connection_that_takes_the_user_of_a_role_is_not_locked_out(node
     await node.ask("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     username, password = await given(node)
     await connect(node, postgres.address, username=username, password=password)
-    assert "see rotate-root" in str(await node.refusal("update", "database/rotate-role/app"))
+    assert "use rotate-root" in str(await node.refusal("update", "database/rotate-role/app"))
     node.time += 3601
     await node.core.parts.expiration.revoke_all_due()
     await connect(node, postgres.address, username=username, password=password)
@@ -222,7 +222,7 @@ async def test_a_role_that_the_database_refuses_is_not_there(node):
         ({"db_name": "pg", "username": "a", "rotation_period": "4s"}, "5 seconds or more"),
         ({"db_name": "pg", "username": "a", "rotation_period": "1h", "rotation_schedule": "0 0 * * *"}, "exclusive"),
         ({"db_name": "pg", "username": "a", "rotation_schedule": "0 0 30 2 *"}, "bad day-of-month"),
-        ({"db_name": "pg", "username": "vaultadmin", "rotation_period": "1h"}, "see rotate-root"),
+        ({"db_name": "pg", "username": "vaultadmin", "rotation_period": "1h"}, "use rotate-root"),
         ({"db_name": "other", "username": "a", "rotation_period": "1h"}, 'with name: "other"'),
     ],
 )

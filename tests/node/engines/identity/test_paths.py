@@ -213,7 +213,7 @@ async def test_a_large_group_is_written_in_steps(identity, monkeypatch):
 
     first = identity.request("update", f"group/id/{group_id}", {"member_entity_ids": []})
     results = await asyncio.gather(first, other(), return_exceptions=True)
-    assert "changed meanwhile" in str(results[0].messages)
+    assert "modified concurrently" in str(results[0].messages)
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == people[:1]
 
 

@@ -48,13 +48,13 @@ def allowed(role=None, limits=LIMITS, display_name="", **asked):
         (SUB, "evilexample.com", "allowed_domains"),
         (SUB, "a.example.com.evil.com", "allowed_domains"),
         (SUB, "a.example.com@evil.com", "allowed_domains"),
-        (SUB, "a.example.com\0", "a name has no control characters"),
-        (SUB, "evil.com\n.example.com", "a name has no control characters"),
-        (SUB, "a@b@x.example.com", "an email address has one @"),
+        (SUB, "a.example.com\0", "a name must not contain control characters"),
+        (SUB, "evil.com\n.example.com", "a name must not contain control characters"),
+        (SUB, "a@b@x.example.com", "an email address must contain exactly one @"),
         (SUB, "*@x.example.com", ""),
-        (SUB, "ann@*.example.com", "an email address has no wildcard"),
-        (SUB, "*.*.example.com", "a wildcard is one * in the first label"),
-        (SUB, "a.*.example.com", "a wildcard is one * in the first label"),
+        (SUB, "ann@*.example.com", "an email address must not contain a wildcard"),
+        (SUB, "*.*.example.com", "a wildcard must be a single * in the first label"),
+        (SUB, "a.*.example.com", "a wildcard must be a single * in the first label"),
         (SUB, "-a.example.com", "enforce_hostnames"),
         (SUB, "a b.example.com", "enforce_hostnames"),
         (SUB, "-*.example.com", "enforce_hostnames"),
@@ -65,7 +65,11 @@ def allowed(role=None, limits=LIMITS, display_name="", **asked):
         ({"allow_any_name": True}, "any.name.org", ""),
         ({"allow_any_name": True}, "What ever", "enforce_hostnames"),
         ({"allow_any_name": True, "enforce_hostnames": False}, "What ever", ""),
-        ({"allow_any_name": True, "enforce_hostnames": False}, "a.*.org", "a wildcard is one * in the first label"),
+        (
+            {"allow_any_name": True, "enforce_hostnames": False},
+            "a.*.org",
+            "a wildcard must be a single * in the first label",
+        ),
         ({}, "localhost", ""),
         ({}, "x.localhost", "allowed_domains"),
         ({"allow_subdomains": True}, "x.localhost", ""),
@@ -146,7 +150,7 @@ def test_a_long_common_name_stands_among_the_alternative_names():
     name = "a" * 60 + ".example.com"
     found = allowed(common_name=name)
     assert (found.common_name, found.hosts) == ("", (name,))
-    assert "alternative names only" in found.warnings[0]
+    assert "only in the SANs" in found.warnings[0]
 
 
 def test_a_common_name_that_is_an_address_is_one():
@@ -160,16 +164,18 @@ def test_a_common_name_that_is_an_address_is_one():
 def test_alternative_names():
     found = allowed(names=("b.example.com", "x@m.example.com", "b.example.com"))
     assert (found.hosts, found.emails) == (("a.example.com", "b.example.com"), ("x@m.example.com",))
-    for name in ("no host", "-a.example.com", "a-.example.com", "a_b.example.com", "*"):
+    for name in ("not a host", "-a.example.com", "a-.example.com", "a_b.example.com", "*"):
         assert refused(names=(name,))[0].startswith(f"subject alternate name {name} is not a valid DNS name")
     assert refused(names=("evil.com",)) == (
         "subject alternate name evil.com not allowed by this role",
         "allowed_domains",
     )
     assert refused(names=("x@evil.com",)) == ("email address x@evil.com not allowed by this role", "allowed_domains")
-    assert refused(names=("a..example.com",))[1].startswith("a host name has labels")
+    assert refused(names=("a..example.com",))[1].startswith("a host name must have labels")
     assert allowed(names=("bücher.example.com",)).hosts[1] == "xn--bcher-kva.example.com"
-    assert refused(names=tuple(f"{number}.example.com" for number in range(100)))[0].startswith("a certificate has at")
+    assert refused(names=tuple(f"{number}.example.com" for number in range(100)))[0].startswith(
+        "a certificate can have at"
+    )
 
 
 def test_addresses():
@@ -239,4 +245,4 @@ def test_all_refusals_are_found_in_order():
 def test_what_no_certificate_can_have_is_compared_with_nothing(asked):
     """Millions of names fit into a request: each one compared with each domain would stop the node for minutes."""
     found = evaluate_request(Role(allowed_domains=("example.com",)), CertificateRequest(**asked), "", LIMITS, NOW)
-    assert [refusal.text for refusal in found] == ["a certificate has at most 100 names"]
+    assert [refusal.text for refusal in found] == ["a certificate can have at most 100 names"]

@@ -23,14 +23,14 @@ async def test_a_connection_is_tried_first(node, rabbitmq):
     for changes, reason in (
         ({"password": "x"}, "RabbitMQ refuses vault: Login failed"),
         ({"connection_uri": f"http://127.0.0.1:{free_port()}"}, "cannot connect: connection refused"),
-        ({"connection_uri": f"{rabbitmq.address}/x"}, "connection_uri is not that of the management API"),
+        ({"connection_uri": f"{rabbitmq.address}/x"}, "connection_uri does not point to the management API"),
     ):
         refusal = await node.refusal("update", "rabbitmq/config/connection", **rabbitmq.connection | changes)
         assert isinstance(refusal, BadRequest)
         assert refusal.messages == (f"failed to validate the connection: {reason}",)
     rabbitmq.tags = ["management"]
     refusal = await node.refusal("update", "rabbitmq/config/connection", **rabbitmq.connection)
-    assert refusal.messages == ("failed to validate the connection: vault is no administrator",)
+    assert refusal.messages == ("failed to validate the connection: vault is not an administrator",)
 
 
 async def test_refused_roles(node):

@@ -32,7 +32,7 @@ async def test_keys_are_made_once(ssh):
 
 async def test_both_halves_belong_together(ssh):
     one, other = (pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
-    with pytest.raises(BadRequest, match="do not belong together"):
+    with pytest.raises(BadRequest, match="does not match public_key"):
         await ssh.request("update", "config/ca", {**one, "public_key": other["public_key"]})
     assert await ssh.request("update", "config/ca", {**one, "public_key": one["public_key"] + " me@home"}) is None
     assert await ssh.body("read", "config/ca") == {"public_key": one["public_key"]}

@@ -151,7 +151,7 @@ async def test_what_is_no_key_of_ours_is_refused(ssh, role):
     certificate = (await ssh.body("update", "sign/r", {"public_key": KEY}))["signed_key"]
     small = KEY.replace("ssh-ed25519", "ssh-rsa")
     for text in ("x", "ssh-ed25519", "ssh-ed25519 AAAA", small, certificate, FIDO, "ssh-rsa " + "A" * 20_000, "ß"):
-        await refused(ssh, "not a public key that we can sign", public_key=text)
+        await refused(ssh, "not a supported public key", public_key=text)
 
 
 async def test_sizes_of_keys(ssh, role):
@@ -180,9 +180,9 @@ async def test_sizes_of_keys(ssh, role):
 async def test_a_certificate_has_a_size(ssh, role):
     await role(allowed_users="*", default_user="u", allow_user_key_ids=True, allowed_extensions="*")
     await refused(ssh, "at most 256 principals", valid_principals=",".join(map(str, range(257))))
-    await refused(ssh, "16384 bytes together", key_id="x" * 20_000)
-    await refused(ssh, "16384 bytes together", valid_principals="x," * 20_000)
-    await refused(ssh, "16384 bytes together", extensions={"a@b": "x" * 20_000})
+    await refused(ssh, "16384 bytes in total", key_id="x" * 20_000)
+    await refused(ssh, "16384 bytes in total", valid_principals="x," * 20_000)
+    await refused(ssh, "16384 bytes in total", extensions={"a@b": "x" * 20_000})
 
 
 async def test_many_names_cost_little_however_many_a_role_allows(ssh, role):

@@ -238,7 +238,7 @@ async def test_a_backup_cannot_name_another_place(transit):
     for name in ("../../config", "a/b", "", "..", None, 5):
         document["policy"].update(name=name, storage_prefix="../../sys/")
         told = await transit.refusal("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
-        assert "no name that a key can have" in told
+        assert "no valid key name" in told
 
 
 # --- what is shown

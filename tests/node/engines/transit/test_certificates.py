@@ -104,9 +104,9 @@ async def test_chains_that_do_not_belong_to_the_key(transit):
     await transit.key(type="ecdsa-p256")
     mine, other = await public_key(transit), ec.generate_private_key(ec.SECP256R1()).public_key()
     for chain, told in (
-        ("", "holds no certificate"),
-        ("nonsense", "holds no certificate"),
-        (certificate(mine).replace("A", "B", 5), "holds no certificate"),
+        ("", "contains no PEM certificate"),
+        ("nonsense", "contains no PEM certificate"),
+        (certificate(mine).replace("A", "B", 5), "contains no PEM certificate"),
         (certificate(other), "does not match the selected key version"),
         (certificate(mine, is_ca=True), "first element is not a valid leaf certificate"),
         (certificate(mine) + certificate(other), "last element is not a valid CA certificate"),

@@ -123,7 +123,7 @@ async def test_every_family(transit, wrap, kind, secret):
         ("ecdsa-p256", der(ec.generate_private_key(ec.SECP256K1())), "expected ecdsa-p256, got ecdsa"),
         ("rsa-4096", der(RSA), "expected rsa-4096, got rsa-2048"),
         ("rsa-2048", der(dsa.generate_private_key(1024)), "expected rsa-2048, got another"),
-        ("rsa-2048", b"", "does not unwrap"),
+        ("rsa-2048", b"", "cannot be unwrapped"),
     ],
     ids=lambda value: value if isinstance(value, str) else "key",
 )
@@ -175,10 +175,10 @@ async def test_wrappings_that_are_wrong(transit, wrap):
         (b"", "too short"),
         (bytes(512), "too short"),
         (bytes(560), "does not decrypt"),
-        (good[:512] + bytes(40), "does not unwrap"),
-        (good[:-8], "does not unwrap"),
-        (good[:-1], "does not unwrap"),
-        (good[:512] + good[520:] + good[512:520], "does not unwrap"),
+        (good[:512] + bytes(40), "cannot be unwrapped"),
+        (good[:-8], "cannot be unwrapped"),
+        (good[:-1], "cannot be unwrapped"),
+        (good[:512] + good[520:] + good[512:520], "cannot be unwrapped"),
         (good + bytes(1 << 16), "too long"),
     ):
         assert told in await transit.refusal("update", "keys/k/import", ciphertext=b64(blob))
@@ -272,7 +272,7 @@ async def test_a_private_half_goes_to_its_public_one(transit, wrap):
         ({"type": "rsa-2048", "public_key": pem(RSA), "derived": True}, "key derivation not supported"),
         (
             {"type": "ed25519", "public_key": pem(ed25519.Ed25519PrivateKey.generate()), "derived": True},
-            "a derived key cannot be imported as its public half",
+            "a derived key cannot be imported as a public key only",
         ),
     ],
 )
@@ -284,7 +284,7 @@ async def test_both_halves_must_belong_together(transit, wrap):
     other = rsa.generate_private_key(65537, 2048)
     fields = {"type": "rsa-2048", "ciphertext": wrap(der(RSA))}
     told = await transit.refusal("update", "keys/k/import", **fields, public_key=pem(other))
-    assert told == "public_key is not that of the key in ciphertext"
+    assert told == "public_key does not match the key in ciphertext"
     await transit.request("update", "keys/k/import", {**fields, "public_key": pem(RSA)})
 
 

@@ -24,14 +24,14 @@ CHARACTERS_MAX: Final = 4096
 """MySQL URL parsing takes quadratic time, so the length is limited."""
 
 _FILE_OPTIONS: Final = {
-    "sslrootcert": "give the content as tls_ca",
-    "sslcert": "give the content as tls_certificate",
-    "sslkey": "give the content as private_key",
-    "sslpassword": "give the decrypted key as private_key",
+    "sslrootcert": "provide the content as tls_ca",
+    "sslcert": "provide the content as tls_certificate",
+    "sslkey": "provide the content as private_key",
+    "sslpassword": "provide the decrypted key as private_key",
     "sslcrl": "CRLs are not supported",
-    "passfile": "give the password as a field",
-    "service": "give its parameters in connection_url",
-    "servicefile": "give its parameters in connection_url",
+    "passfile": "provide the password as a field",
+    "service": "provide its parameters in connection_url",
+    "servicefile": "provide its parameters in connection_url",
 }
 """Rejected options: permission to configure a connection must not allow reading the node's files."""
 
@@ -68,7 +68,7 @@ def parse_mysql_dsn(url: str) -> ConnectionURL:
     with _guard_parsing(url):
         match = _MYSQL.fullmatch(url.rstrip())
         if match is None or match["network"] not in {None, "tcp", "tcp4", "tcp6", "unix"}:
-            raise BadRequest("connection_url is like {{username}}:{{password}}@tcp(host:3306)/database")
+            raise BadRequest("connection_url must have the form {{username}}:{{password}}@tcp(host:3306)/database")
         if match["network"] == "unix":
             names = [match["hosts"] or _MYSQL_SOCKET]
             if not names[0].startswith("/"):
@@ -80,7 +80,7 @@ def parse_mysql_dsn(url: str) -> ConnectionURL:
     template = url[: match.start("password")] + PASSWORD + url[match.end("password") :] if password else url
     tls = _MYSQL_TLS.get(dict(parse_qsl(match["query"] or "")).get("tls", "").lower())
     if tls is None:
-        raise BadRequest("tls is true, false, skip-verify or preferred; what is trusted is said by tls_ca")
+        raise BadRequest("tls must be true, false, skip-verify or preferred; set trusted CAs with tls_ca")
     username, username_format = _split_username(match["user"] or "")
     address = DatabaseAddress(_limit_hosts(hosts), match["database"], tls, (), username_format)
     return ConnectionURL(template, address, username, password)
@@ -100,7 +100,7 @@ def _guard_parsing(url: str) -> Iterator[None]:
 def _reject_options(options: Mapping[str, str]) -> None:
     for name, advice in _FILE_OPTIONS.items():
         if name in options and (name, options[name]) != ("sslrootcert", SYSTEM_CAS):
-            raise BadRequest(f"{name} would be a file of the node: {advice}")
+            raise BadRequest(f"{name} would read a file on the node: {advice}")
     if options.get("ssl_min_protocol_version") == "TLSv1.3":
         raise BadRequest("ssl_min_protocol_version=TLSv1.3 is not supported: set it on the server")
 

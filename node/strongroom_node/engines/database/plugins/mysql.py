@@ -75,13 +75,13 @@ class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has 
 
     async def _request_authentication(self) -> None:
         if self.needs_tls and not self.server_capabilities & CLIENT.SSL:
-            raise OperationalError(_NO_TLS, "the server has no TLS, which the connection asks for")
+            raise OperationalError(_NO_TLS, "the connection requires TLS, but the server has no TLS")
         self._host = self.server_name or self._host  # after connecting, the driver uses the host only for TLS
         await super()._request_authentication()
 
     async def _process_auth(self, plugin_name: bytes, auth_packet: Any) -> Any:
         if plugin_name in _CLEARTEXT and not self._secure:
-            raise OperationalError(_NO_TLS, "the server wants the password in plain text: use TLS")
+            raise OperationalError(_NO_TLS, "the server requests the password in plaintext: use TLS")
         return await super()._process_auth(plugin_name, auth_packet)
 
 

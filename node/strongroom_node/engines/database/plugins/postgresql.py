@@ -141,7 +141,7 @@ class PostgreSQLSession:
     async def _execute(self, text: str) -> None:
         """Execute SQL. Reject NUL as an invalid character, because the server would treat it as a protocol error."""
         if "\0" in text:
-            raise CharacterNotInRepertoireError("a statement has a NUL in it")
+            raise CharacterNotInRepertoireError("a statement contains a NUL character")
         await self._connection.execute(text)
 
     async def _query_catalog(self, text: str, *arguments: Any) -> list[Any]:
@@ -328,7 +328,7 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
     if code in _HAS_DETAIL and error.detail:
         said += f": {error.detail}"
     elif code == _TOO_LARGE:
-        said += "; grant rights to a group role once, and that role to the users"
+        said += "; grant privileges to a group role once, and that role to the users"
     text = f"{error.severity or 'ERROR'}: {redact_message(said, written, known, secrets)} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")

@@ -26,5 +26,5 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
         if files.certificate:
             load_certificate(context, files.certificate, files.key)
     except ValueError:
-        raise BadRequest("tls_ca is no certificate, or private_key is not the key of tls_certificate") from None
+        raise BadRequest("tls_ca is not a certificate, or private_key does not match tls_certificate") from None
     return context

@@ -61,11 +61,11 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the enforcement."),
-    "mfa_method_ids": StringList("Ids of the MFA methods; one of them is to be shown."),
-    "auth_method_accessors": StringList("Accessors of auth methods whose logins need it."),
-    "auth_method_types": StringList("Types of auth methods whose logins need it."),
-    "identity_group_ids": StringList("Ids of groups whose members need it."),
-    "identity_entity_ids": StringList("Ids of entities that need it."),
+    "mfa_method_ids": StringList("IDs of the MFA methods; a login must pass one of them."),
+    "auth_method_accessors": StringList("Accessors of auth methods whose logins require MFA."),
+    "auth_method_types": StringList("Types of auth methods whose logins require MFA."),
+    "identity_group_ids": StringList("IDs of groups whose members require MFA."),
+    "identity_entity_ids": StringList("IDs of entities that require MFA."),
 }
 
 PATHS = (
@@ -77,6 +77,6 @@ PATHS = (
         update=write,
         delete=delete,
         answer=responses.MFA_METHOD,
-        help="Read, make, change or remove a login enforcement.",
+        help="Create, read, update or delete a login enforcement.",
     ),
 )

@@ -55,7 +55,7 @@ async def _delete_method(kind: str, engine: IdentityEngine, request: Request) ->
     return None
 
 
-_ID: Final = {"method_id": Text("Id of the method.")}
+_ID: Final = {"method_id": Text("ID of the method.")}
 
 
 def _declare_method_paths(kind: str) -> tuple[Path, ...]:
@@ -68,7 +68,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             fields=FIELDS[kind],
             update=of(_write_method),
             list=of(_list_methods),
-            help=f"Make an MFA method of the type {kind}, or list them.",
+            help=f"Create or list MFA methods of type {kind}.",
         ),
         Path(
             f"mfa/method/{kind}/{{method_id}}",
@@ -77,7 +77,7 @@ def _declare_method_paths(kind: str) -> tuple[Path, ...]:
             update=of(_write_method),
             delete=of(_delete_method),
             answer=responses.MFA_METHOD,
-            help=f"Read, change or remove an MFA method of the type {kind}.",
+            help=f"Read, update or delete an MFA method of type {kind}.",
         ),
     )
 

@@ -48,7 +48,7 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
         try:
             barcode = await engine.system.run_blocking(png, url, settings.qr_size)
         except QRImpossible as error:
-            raise BadRequest(f"{error}: change qr_size of the MFA method, 0 is for none") from None
+            raise BadRequest(f"{error}: change qr_size of the MFA method, or set it to 0 for no QR code") from None
     if not await mfa.add_secret(method.id, entity.id, secret):
         return _warn_secret_exists(method)
     return Response(data={"barcode": encode_base64(barcode), "url": url})
@@ -84,18 +84,21 @@ def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
     return entity
 
 
-_METHOD: Final[dict[str, Field]] = {"method_id": Text("Id of the TOTP method.", required=True)}
-_BOTH: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("Id of the entity.", required=True)}
+_METHOD: Final[dict[str, Field]] = {"method_id": Text("ID of the TOTP method.", required=True)}
+_BOTH: Final[dict[str, Field]] = {**_METHOD, "entity_id": Text("ID of the entity.", required=True)}
 
 PATHS = (
     Path(
         "mfa/method/totp/generate",
         fields=_METHOD,
         update=generate_for_caller,
-        help="Make the caller's own TOTP secret.",
+        help="Generate the caller's own TOTP secret.",
     ),
     Path(
-        "mfa/method/totp/admin-generate", fields=_BOTH, update=generate_for_entity, help="Make an entity's TOTP secret."
+        "mfa/method/totp/admin-generate",
+        fields=_BOTH,
+        update=generate_for_entity,
+        help="Generate an entity's TOTP secret.",
     ),
-    Path("mfa/method/totp/admin-destroy", fields=_BOTH, update=destroy, help="Remove an entity's TOTP secret."),
+    Path("mfa/method/totp/admin-destroy", fields=_BOTH, update=destroy, help="Delete an entity's TOTP secret."),
 )

@@ -84,7 +84,7 @@ def parse_pingid_settings(request: Request) -> MethodSettings:
     try:
         lines = decode_base64(encoded).decode().splitlines()
     except (Base64Invalid, UnicodeDecodeError) as error:
-        raise BadRequest(str(error) if isinstance(error, Base64Invalid) else "the settings file is no text") from None
+        raise BadRequest(str(error) if isinstance(error, Base64Invalid) else "the settings file is not text") from None
     found: dict[str, str] = {}
     for line in lines:
         name, equals, value = line.strip().partition("=")
@@ -116,7 +116,7 @@ def _decode_pingid_key(text: str) -> bytes:
     try:
         return decode_base64url(text.rstrip("=").replace("+", "-").replace("/", "_"))
     except Base64Invalid:
-        raise BadRequest("use_base64_key of the settings file is no base64") from None
+        raise BadRequest("use_base64_key of the settings file is not valid base64") from None
 
 
 def _require_field(request: Request, name: str, refusal: str) -> str:
@@ -142,22 +142,24 @@ def _parse_username_format(request: Request) -> str:
     return template
 
 
-_NAME: Final = {"method_name": Text("Name of the method, unique if there is one.")}
+_NAME: Final = {"method_name": Text("Optional name of the method; must be unique.")}
 _USERNAME: Final = {
-    "username_format": Text("Template of the user's name at the service; the entity's name without one."),
+    "username_format": Text("Template for the username at the MFA service. Default: the entity's name."),
 }
 
 FIELDS: Final[dict[str, dict[str, Field]]] = {
     "totp": {
         **_NAME,
         "issuer": Text("Name that authenticator apps show."),
-        "period": Duration("How long a passcode lasts.", default=30),
-        "key_size": Int("Bytes of each secret.", default=20),
-        "qr_size": Int("Pixels of the QR code; 0 for none.", default=200),
+        "period": Duration("How long a passcode is valid.", default=30),
+        "key_size": Int("Size of each secret in bytes.", default=20),
+        "qr_size": Int("Size of the QR code in pixels; 0 for none.", default=200),
         "algorithm": Text("SHA1, SHA256 or SHA512.", default="SHA1"),
         "digits": Int("Digits of a passcode: 6 or 8.", default=6),
-        "skew": Int("Passcodes before and after the present one that count: 0 or 1.", default=1),
-        "max_validation_attempts": Int("Wrong passcodes before the caller has to wait.", default=_ATTEMPTS_DEFAULT),
+        "skew": Int("Number of periods before and after the current one that are accepted: 0 or 1.", default=1),
+        "max_validation_attempts": Int(
+            "Number of failed attempts before the caller has to wait.", default=_ATTEMPTS_DEFAULT
+        ),
         "enable_self_enrollment": Ignored("self-enrollment is a feature of Vault Enterprise; use admin-generate."),
     },
     "duo": {
@@ -166,16 +168,16 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "secret_key": Text("Secret key.", secret=True),
         "integration_key": Text("Integration key."),
         "api_hostname": Text("Host name of Duo's API."),
-        "push_info": Text("What the device shows, as a query string."),
-        "use_passcode": Bool("Whether callers type a passcode instead of answering a push."),
+        "push_info": Text("Additional information to show in a push notification, as a query string."),
+        "use_passcode": Bool("Whether callers enter a passcode instead of confirming a push notification."),
     },
     "okta": {
         **_NAME,
         **_USERNAME,
-        "org_name": Text("Name of the organisation."),
+        "org_name": Text("Name of the Okta organization."),
         "api_token": Text("API token.", secret=True),
         "base_url": Text("Domain of Okta's API."),
-        "primary_email": Bool("Whether a user is found by the primary email address only."),
+        "primary_email": Bool("Whether to match users by their primary email address only."),
         "production": Bool("Use base_url.", default=True, deprecated=True),
     },
     "pingid": {**_NAME, **_USERNAME, "settings_file_base64": Text("PingID's settings file, in base64.", secret=True)},

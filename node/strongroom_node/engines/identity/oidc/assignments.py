@@ -27,11 +27,11 @@ PATHS = ASSIGNMENTS.paths(
     "oidc/assignment/{name}",
     fields={
         "name": Text("Name of the assignment."),
-        "entity_ids": StringList("Ids of entities that may log in."),
-        "group_ids": StringList("Ids of groups whose members may log in."),
+        "entity_ids": StringList("IDs of entities that may log in."),
+        "group_ids": StringList("IDs of groups whose members may log in."),
     },
     describe=msgspec.structs.asdict,
     decide=lambda before, request: apply_request_fields(before or Assignment(), request),
-    help="Say who may log in at clients.",
+    help="Manage assignments, which define who may log in to clients.",
     list_help="List the names of assignments.",
 )

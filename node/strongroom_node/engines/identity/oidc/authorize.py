@@ -64,7 +64,7 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
     if request.get("response_type", "") != CODE:
         raise OAuthError("unsupported_response_type", "unsupported response_type value")
     if max(len(request.get(text, "")) for text in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
-        raise build_invalid_request_error(f"nonce and scope have at most {TEXT_CHARACTERS_MAX} characters")
+        raise build_invalid_request_error(f"nonce and scope must have at most {TEXT_CHARACTERS_MAX} characters")
     challenge, method = _parse_pkce_challenge(request, client)
     return Grant(
         provider=name,
@@ -134,20 +134,20 @@ PATHS = (
         "oidc/provider/{name}/authorize",
         fields={
             "name": Text("Name of the provider."),
-            "client_id": Text("Id of the client.", required=True),
-            "redirect_uri": Text("Where the client wants the user back.", required=True),
+            "client_id": Text("ID of the client.", required=True),
+            "redirect_uri": Text("URI to which the user is redirected.", required=True),
             "response_type": Text("`code`.", required=True, choices=(CODE,)),
-            "scope": Text("`openid` and further scopes, separated by spaces.", required=True),
-            "state": Text("What the client wants back."),
-            "nonce": Text("What the client wants to find in the id token."),
-            "max_age": Int("Seconds since the user's login that the client accepts."),
-            "code_challenge": Text("The client's challenge (PKCE)."),
-            "code_challenge_method": Text("plain or S256.", default=METHODS[0], choices=METHODS),
+            "scope": Text("`openid` and additional scopes, separated by spaces.", required=True),
+            "state": Text("Opaque value that is returned to the client."),
+            "nonce": Text("Value for the nonce claim of the ID token."),
+            "max_age": Int("Maximum number of seconds since the user authenticated."),
+            "code_challenge": Text("PKCE code challenge."),
+            "code_challenge_method": Text("PKCE challenge method: plain or S256.", default=METHODS[0], choices=METHODS),
         },
         read=authorize,
         update=authorize,
         where=Where.ACTIVE,
         side_effects=True,
-        help="Let a client know who the caller is.",
+        help="Authorize a client to receive the caller's identity.",
     ),
 )

@@ -75,17 +75,19 @@ PATHS = CLIENTS.paths(
     fields={
         "name": Text("Name of the client."),
         "client_type": Text(
-            "`confidential` for one that keeps a secret.", default="confidential", choices=CLIENT_TYPES
+            "`confidential` for a client with a secret, otherwise `public`.",
+            default="confidential",
+            choices=CLIENT_TYPES,
         ),
-        "key": Text("Name of the key that signs for it.", default=DEFAULT),
-        "redirect_uris": StringList("Where users are sent back to."),
-        "assignments": StringList(f"Who may log in; `{ALLOW_ALL}` for everybody, nobody if empty."),
-        "id_token_ttl": Duration("How long its id tokens count.", default=DAY),
-        "access_token_ttl": Duration("How long its access tokens count.", default=DAY),
+        "key": Text("Name of the key that signs the client's ID tokens.", default=DEFAULT),
+        "redirect_uris": StringList("Allowed redirect URIs."),
+        "assignments": StringList(f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty."),
+        "id_token_ttl": Duration("TTL of ID tokens.", default=DAY),
+        "access_token_ttl": Duration("TTL of access tokens.", default=DAY),
     },
     describe=_describe_with_secret,
     write=write_client,
     list=list_clients,
-    help="Make, read and delete clients.",
+    help="Create, read and delete clients.",
     list_help="List the names of clients.",
 )

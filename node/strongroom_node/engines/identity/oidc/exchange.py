@@ -138,7 +138,7 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
         scope = SCOPES.get(engine.store.oidc, name)
         made = {} if scope is None else template.render_claims(scope.template, identity, now)
         if twice := claims.keys() & made.keys():
-            raise build_invalid_request_error(f'more than one of the requested scopes makes the claim "{min(twice)}"')
+            raise build_invalid_request_error(f'more than one of the requested scopes sets the claim "{min(twice)}"')
         claims |= made
     return {**claims, "sub": identity.id}
 
@@ -165,7 +165,7 @@ def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Gra
         or grant.provider != name
         or not provider.allows_client(grant.client_id)
     ):
-        raise OAuthError("invalid_token", "access token is malformed, expired or not of this provider", 401)
+        raise OAuthError("invalid_token", "access token is malformed, expired or from another provider", 401)
     return grant, client[1]
 
 
@@ -175,11 +175,11 @@ PATHS = (
         fields={
             "name": Text("Name of the provider."),
             "grant_type": Text(f"`{_GRANT_TYPE}`.", required=True, choices=(_GRANT_TYPE,)),
-            "code": Text("The code that the user brought.", required=True, secret=True),
-            "redirect_uri": Text("As the code was asked for.", required=True),
-            "client_id": Text("Id of the client, if it does not authenticate by HTTP Basic."),
+            "code": Text("The authorization code.", required=True, secret=True),
+            "redirect_uri": Text("The redirect URI of the authorization request.", required=True),
+            "client_id": Text("ID of the client, if it does not authenticate by HTTP Basic."),
             "client_secret": Text("Its secret.", secret=True),
-            "code_verifier": Text("Proof that the client asked for the code (PKCE).", secret=True),
+            "code_verifier": Text("PKCE code verifier.", secret=True),
         },
         update=handle_token,
         unauthenticated=True,
@@ -192,6 +192,6 @@ PATHS = (
         update=handle_userinfo,
         unauthenticated=True,
         where=Where.ANY,
-        help="Read the claims of the user who gave an access token.",
+        help="Read the claims of the user that an access token belongs to.",
     ),
 )

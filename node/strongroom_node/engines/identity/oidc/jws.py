@@ -87,7 +87,7 @@ def read_key_id(text: str) -> str:
         header = jws.extract_compact(text.encode(), registry=_READING).headers()
         return str(header.get("kid", ""))
     except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
-        raise TokenInvalid("error parsing token: it is no signed token") from None
+        raise TokenInvalid("error parsing token: it is not a signed JWT") from None
 
 
 def verify(public: dict[str, str], text: str) -> dict[str, Any]:
@@ -97,7 +97,7 @@ def verify(public: dict[str, str], text: str) -> dict[str, Any]:
         key = _CLASSES[algorithm[:2]].import_key(dict(public))
         return dict(jwt.decode(text, key, registry=_Registry(algorithms=[algorithm])).claims)
     except (JoseError, ValueError, TypeError, RecursionError):
-        raise TokenInvalid("the signature does not fit") from None
+        raise TokenInvalid("the signature is invalid") from None
 
 
 def compute_half_hash(text: str, algorithm: str) -> bytes:

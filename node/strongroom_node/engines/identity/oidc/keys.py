@@ -69,11 +69,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             )
             after = NamedKey(signing=fresh[0], following=fresh[1], retired=retired, rotated=now, **wanted)
         elif before is None:
-            raise BadRequest(f'key "{name}" was deleted meanwhile')
+            raise BadRequest(f'key "{name}" was deleted concurrently')
         else:
             after = msgspec.structs.replace(before, **wanted)
         if after.algorithm != after.signing.public["alg"]:
-            raise BadRequest(f'the algorithm of key "{name}" was changed meanwhile')
+            raise BadRequest(f'the algorithm of key "{name}" was changed concurrently')
         KEYS.put(tx, name, before, after)
     await tx.commit()
     return None
@@ -100,21 +100,21 @@ PATHS = (
         "oidc/key/{name}",
         fields={
             "name": _NAME,
-            "algorithm": Text("How it signs.", default=DEFAULT_ALGORITHM, choices=ALGORITHMS),
-            "allowed_client_ids": StringList(f"Ids of clients whose tokens it signs; {ANY} for all, none if empty."),
-            "rotation_period": Duration("How often it rotates by itself.", default=DAY),
-            "verification_ttl": Duration("How long the public key of the last rotation is published.", default=DAY),
+            "algorithm": Text("Signing algorithm.", default=DEFAULT_ALGORITHM, choices=ALGORITHMS),
+            "allowed_client_ids": StringList(f"IDs of clients that may use the key; {ANY} for all, none if empty."),
+            "rotation_period": Duration("Time between automatic rotations.", default=DAY),
+            "verification_ttl": Duration("How long a public key stays published after a rotation.", default=DAY),
         },
         describe=_describe_key,
         write=write,
-        help="Make, read and delete signing keys.",
+        help="Create, read and delete signing keys.",
         list_help="List the names of signing keys.",
     ),
     Path(
         "oidc/key/{name}/rotate",
         fields={
             "name": _NAME,
-            "verification_ttl": Duration("How long the last public key is published, this time."),
+            "verification_ttl": Duration("How long the previous public key stays published, for this rotation only."),
         },
         update=rotate,
         help="Rotate a signing key.",

@@ -54,7 +54,7 @@ def _warn_of_duplicate_claims(engine: IdentityEngine, provider: OIDCProvider) ->
         scope = SCOPES.get(engine.store.oidc, name)
         for claim in () if scope is None else template.validate_template(scope.template):
             if claim in makers:
-                yield f'scopes "{makers[claim]}" and "{name}" both make the claim "{claim}": ask for one of them'
+                yield (f'scopes "{makers[claim]}" and "{name}" both set the claim "{claim}": request only one of them')
             makers.setdefault(claim, name)
 
 
@@ -141,16 +141,16 @@ _LISTED, _ONE = PROVIDERS.paths(
     fields={
         "name": _NAME,
         "issuer": Text("Scheme, host and port of the issuer; empty for the active node's api_addr."),
-        "allowed_client_ids": StringList(f"Ids of clients that may use it; {ANY} for all."),
-        "scopes_supported": StringList("Names of scopes that clients may ask for."),
+        "allowed_client_ids": StringList(f"IDs of clients that may use it; {ANY} for all."),
+        "scopes_supported": StringList("Names of scopes that clients may request."),
     },
     read=read,
     write=write,
     list=list_names,
-    help="Make, read and delete providers.",
+    help="Create, read and delete providers.",
     list_help="List the names of providers.",
 )
-_CLIENT: Final = {"allowed_client_id": Text("List those that this client may use.", query=True)}
+_CLIENT: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
 
 PATHS = (
     replace(_LISTED, fields={**_LISTED.fields, **_CLIENT}),
@@ -160,13 +160,13 @@ PATHS = (
         fields={"name": _NAME},
         read=read_discovery_document,
         unauthenticated=True,
-        help="Read what a client has to know of a provider.",
+        help="Read a provider's OIDC discovery document.",
     ),
     Path(
         "oidc/provider/{name}/.well-known/keys",
         fields={"name": _NAME},
         read=read_jwks,
         unauthenticated=True,
-        help="Read the keys of a provider's tokens.",
+        help="Read a provider's public keys (JWKS).",
     ),
 )

@@ -23,7 +23,7 @@ def _update_scope(before: Scope | None, request: Request) -> Scope:
     if name == OPENID:
         raise BadRequest('the "openid" scope name is reserved')
     if _SCOPE_NAME.fullmatch(name) is None:
-        raise BadRequest("a scope is named by printable ASCII characters without space, quote and backslash")
+        raise BadRequest("a scope name must be printable ASCII without spaces, quotes or backslashes")
     text = template.decode_template(request.get("template", before.template))
     template.validate_template(text)
     return apply_request_fields(before, request, template=text)
@@ -33,11 +33,11 @@ PATHS = SCOPES.paths(
     "oidc/scope/{name}",
     fields={
         "name": Text("Name of the scope."),
-        "template": Text("Its claims: JSON with {{identity.entity.…}}, or the same in base64."),
-        "description": Text("What it is for."),
+        "template": Text("Claims template: JSON with {{identity.entity.…}}, optionally base64-encoded."),
+        "description": Text("Description of the scope."),
     },
     describe=msgspec.structs.asdict,
     decide=_update_scope,
-    help="Make, read and delete scopes.",
+    help="Create, read and delete scopes.",
     list_help="List the names of scopes.",
 )

@@ -41,7 +41,7 @@ def decode_template(template: str) -> str:
 def validate_template(template: str) -> tuple[str, ...]:
     """Validate a template and return the names of its claims. Raise BadRequest if it is invalid."""
     if len(template) > TEMPLATE_CHARACTERS_MAX:
-        raise BadRequest(f"a template has at most {TEMPLATE_CHARACTERS_MAX} characters")
+        raise BadRequest(f"a template must have at most {TEMPLATE_CHARACTERS_MAX} characters")
     claims = render_claims(template, _EMPTY_IDENTITY, 0)
     for name in claims:
         if name in RESERVED:
@@ -60,7 +60,7 @@ def render_claims(template: str, identity: IdentityContext, now: int) -> dict[st
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        raise BadRequest("error parsing template JSON: with its values filled in it is no JSON object") from None
+        raise BadRequest("error parsing template JSON: the rendered template is not a JSON object") from None
 
 
 def _resolve_placeholder(selector: str, identity: IdentityContext, now: int) -> Any:

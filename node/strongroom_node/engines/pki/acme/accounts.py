@@ -85,10 +85,10 @@ def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     """Validate the contact URLs. They are stored and returned, but never used to send anything."""
     given = data.get("contact") or []
     if not isinstance(given, list) or len(given) > CONTACTS_MAX or not all(isinstance(each, str) for each in given):
-        raise ACMEProblem("malformed", f"contact is a list of at most {CONTACTS_MAX} URLs")
+        raise ACMEProblem("malformed", f"contact must be a list of at most {CONTACTS_MAX} URLs")
     for each in given:
         if not each.startswith("mailto:") or "@" not in each or len(each) > CONTACT_CHARACTERS_MAX or "," in each:
-            raise ACMEProblem("unsupportedContact", "a contact is one mailto: address")
+            raise ACMEProblem("unsupportedContact", "each contact must be a single mailto: address")
     return tuple(given)
 
 
@@ -110,7 +110,7 @@ def _consume_binding(tx: Transaction, call: ACMERequest, document: Any) -> str:
 def _update_account(tx: Transaction, call: ACMERequest, **changes: Any) -> ACMEAccount:
     """Update the caller's account. Raise ACMEProblem if it has changed since the request was authenticated."""
     if call.account is None or ACCOUNTS.get(tx, call.account_id) != call.account:
-        raise ACMEProblem("malformed", "the account has changed meanwhile")
+        raise ACMEProblem("malformed", "the account was modified concurrently")
     account = msgspec.structs.replace(call.account, **changes)
     ACCOUNTS.put(tx, call.account_id, call.account, account)
     return account
@@ -119,11 +119,11 @@ def _update_account(tx: Transaction, call: ACMERequest, **changes: Any) -> ACMEA
 async def read_or_update_account(call: ACMERequest) -> Response:
     """Return an account, update its contacts, or permanently deactivate it."""
     if call.account is None or call.request.fields["kid"] != call.account_id:
-        raise ACMEProblem("unauthorized", "this is another account")
+        raise ACMEProblem("unauthorized", "the URL belongs to another account")
     changes: dict[str, Any] = {"contact": _parse_contacts(call.data)} if "contact" in call.data else {}
     if "status" in call.data:
         if call.data["status"] != "deactivated":
-            raise ACMEProblem("malformed", "the only status that can be asked for is deactivated")
+            raise ACMEProblem("malformed", "status can only be set to deactivated")
         changes["status"] = "deactivated"
     account = call.account
     if changes:
@@ -146,7 +146,7 @@ async def roll_over_key(call: ACMERequest) -> Response:
     thumbprint = key.thumbprint()
     with call.engine.view.transaction() as tx:
         if tx.get(build_owner_key(thumbprint, call.directory)) is not None:
-            raise ACMEProblem("malformed", "the new key has an account already")
+            raise ACMEProblem("malformed", "the new key already belongs to an account")
         fields = {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
         account = _update_account(tx, call, key=fields, thumbprint=thumbprint)
         tx.delete(build_owner_key(call.account.thumbprint, call.directory))
@@ -177,7 +177,7 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
             "acme_directory": f"{directory}/directory",
             "created_on": format_timestamp(binding.created),
         },
-        warnings=[] if url.startswith("https://") else ["ACME's clients want an address with https in config/cluster"],
+        warnings=[] if url.startswith("https://") else ["ACME clients require an https URL in config/cluster"],
     )
 
 

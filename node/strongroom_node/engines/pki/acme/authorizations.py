@@ -66,7 +66,7 @@ async def _update_authorization(call: ACMERequest, name: str, before: Authorizat
     after = msgspec.structs.replace(before, **changes)
     with call.engine.view.transaction() as tx:
         if AUTHORIZATIONS.get(tx, name) != before:
-            raise ACMEProblem("malformed", "the authorization has changed meanwhile")
+            raise ACMEProblem("malformed", "the authorization was modified concurrently")
         AUTHORIZATIONS.put(tx, name, before, after)
     await tx.commit()
     return after

@@ -55,7 +55,7 @@ async def validate_challenge(
 ) -> None:
     """Validate a challenge, retrying once. Raise a Problem that names the failure but never the content received."""
     if _running.total() >= VALIDATIONS_MAX or _running[client] >= VALIDATIONS_PER_ADDRESS_MAX:
-        raise ACMEProblem("rateLimited", "too many validations are under way; try again later")
+        raise ACMEProblem("rateLimited", "too many validations are in progress; try again later")
     _running[client] += 1
     try:
         for number in range(ATTEMPTS_MAX):
@@ -78,9 +78,9 @@ def _convert_to_problem(error: Exception, name: str) -> ACMEProblem:
     if isinstance(error, ACMEProblem):
         return error
     if isinstance(error, ssl.SSLError):
-        return ACMEProblem("tls", f"{name} does not speak TLS as the challenge wants it")
+        return ACMEProblem("tls", f"the TLS handshake with {name} failed or did not meet the challenge's requirements")
     if isinstance(error, TimeoutError):
-        return ACMEProblem("connection", f"{name} did not answer in {ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
+        return ACMEProblem("connection", f"{name} did not respond within {ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
     return ACMEProblem("connection", f"cannot connect to {name}")
 
 
@@ -143,7 +143,7 @@ async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
     except dns.resolver.NXDOMAIN:
         return []
     except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
-        raise ACMEProblem("dns", f"the name server did not answer for {name}") from None
+        raise ACMEProblem("dns", f"the DNS query for {name} failed") from None
     if kind == "TXT":
         return [b"".join(record.strings).decode(errors="replace") for record in found]
     return [record.address for record in found]
@@ -205,7 +205,7 @@ async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) ->
             continue
         if status != 200 or answer.body.strip() != proof.authorization.encode():
             raise ACMEProblem(
-                "incorrectResponse", f"{name} answers with status {status}, and not with the challenge's text"
+                "incorrectResponse", f"{name} responded with status {status} and without the key authorization"
             )
         return
     raise ACMEProblem("connection", f"{name} redirects more than {REDIRECTS_MAX} times")
@@ -221,7 +221,7 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     except (KeyError, ValueError):
         is_usual, host, path, usual = False, "", b"", 0
     if not is_usual or not host or parts.username is not None or b" " in path:
-        raise ACMEProblem("connection", "a redirect leads to another port, or is no URL of HTTP")
+        raise ACMEProblem("connection", "a redirect leads to another port, or is not an HTTP URL")
     tls = _create_unverified_context() if parts.scheme == "https" else None
     async with _connect_to_host(host, usual, config, tls) as (reader, writer):
         shown = f"[{host}]" if ":" in host else host
@@ -239,14 +239,14 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
                 parser.feed_data(piece)
             return parser.get_status_code(), answer
         except httptools.HttpParserError:
-            raise ACMEProblem("connection", f"{host} does not answer with HTTP") from None
+            raise ACMEProblem("connection", f"{host} did not send a valid HTTP response") from None
 
 
 async def _validate_dns_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that a TXT record holds the digest of the key authorization."""
     wanted = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
     if wanted not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
-        raise ACMEProblem("incorrectResponse", f"_acme-challenge.{name} has no TXT record with the challenge's text")
+        raise ACMEProblem("incorrectResponse", f"_acme-challenge.{name} has no TXT record that matches the challenge")
 
 
 async def _validate_tls_alpn_01(name: str, proof: ChallengeProof, config: Config) -> None:
@@ -255,7 +255,7 @@ async def _validate_tls_alpn_01(name: str, proof: ChallengeProof, config: Config
         session = writer.get_extra_info("ssl_object")
         shown, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()
     if protocol != _ALPN or not shown or not _is_challenge_certificate(shown, name, proof):
-        raise ACMEProblem("incorrectResponse", f"{name} shows no certificate with the challenge's text")
+        raise ACMEProblem("incorrectResponse", f"{name} presented no certificate that matches the challenge")
 
 
 def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> bool:

@@ -31,8 +31,8 @@ HEADERS: Final = ("Link", "Location", "Replay-Nonce")
 """Response headers that clients require. The mount must be tuned to allow them."""
 
 _OPEN: Final = (
-    "Whoever reaches this mount can have an account, and certificates for the names that point to a machine of theirs. "
-    "With eab_policy=always-required only those can whom you give a binding."
+    "Any client that can reach this mount can register an account and obtain certificates for names "
+    "that it controls. Set eab_policy=always-required to require an external account binding."
 )
 _RESOLVER: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 
@@ -104,7 +104,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     allowed = {name.lower() for name in engine.mount.config.allowed_response_headers}
     if config.enabled and (missing := [name for name in HEADERS if name.lower() not in allowed]):
         response.warn(
-            "ACME's clients need headers that this mount does not send yet: tune it with "
+            "ACME clients need response headers that this mount does not allow yet: tune it with "
             + " ".join(f"-allowed-response-headers={name}" for name in missing)
         )
     if config.enabled and config.eab_policy == "not-required":
@@ -119,11 +119,11 @@ def _validate_config(engine: PKIEngine, config: Config) -> Config:
         raise BadRequest(f"invalid eab policy name provided, valid values are {valid}")
     policy, role = config.default_directory_policy, config.default_directory_policy.removeprefix("role:")
     if policy not in {VERBATIM, "forbid"} and not policy.startswith("role:"):
-        raise BadRequest("default_directory_policy is sign-verbatim, forbid or role:<name>")
+        raise BadRequest("default_directory_policy must be sign-verbatim, forbid or role:<name>")
     if policy.startswith("role:") and ROLES.get(engine.view, role) is None:
         raise BadRequest(f"default directory policy role {role} is not a valid ACME role: role does not exist")
     if config.dns_resolver and not _is_resolver(config.dns_resolver):
-        raise BadRequest("dns_resolver is an address with a port, as 10.0.0.53:53")
+        raise BadRequest("dns_resolver must be an IP address with a port, such as 10.0.0.53:53")
     if config.enabled and not engine.get_cluster_config().path:
         raise BadRequest("ACME feature requires local cluster 'path' field configuration to be set")
     for name in ("challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"):
@@ -146,29 +146,31 @@ def _is_resolver(text: str) -> bool:
 # --- paths
 
 _SIGNED: Final[dict[str, Field]] = {
-    "protected": Text("The header of the signed request, in base64url."),
-    "payload": Text("What it says, in base64url; empty to read."),
+    "protected": Text("Protected header of the JWS, in base64url."),
+    "payload": Text("Payload of the JWS, in base64url; empty for POST-as-GET."),
     "signature": Text("The signature, in base64url."),
 }
 _CONFIG: Final[dict[str, Field]] = {
-    "enabled": Bool("Whether ACME is on."),
-    "default_directory_policy": Text("What acme/directory issues: sign-verbatim for any name, role:<name>, or forbid."),
-    "allowed_roles": StringList("Roles that have a directory; * for all."),
+    "enabled": Bool("Whether ACME is enabled."),
+    "default_directory_policy": Text("Policy of acme/directory: sign-verbatim for any name, role:<name>, or forbid."),
+    "allowed_roles": StringList("Roles that may be used with ACME; * for all."),
     "allowed_issuers": StringList("Issuers that may sign; * for all."),
-    "allow_role_ext_key_usage": Bool("Whether certificates are for what the role says, and not for servers only."),
-    "eab_policy": Text("Who needs an external account binding.", choices=EAB_POLICIES),
+    "allow_role_ext_key_usage": Bool(
+        "Whether certificates get the role's extended key usages instead of only ServerAuth."
+    ),
+    "eab_policy": Text("When an external account binding (EAB) is required.", choices=EAB_POLICIES),
     "max_ttl": Duration("Longest validity of a certificate, in addition to the role's limits. 90 days by default."),
     "challenge_permitted_ip_ranges": StringList("If set, challenge validation connects only to these CIDR blocks."),
     "challenge_excluded_ip_ranges": StringList("CIDR blocks that challenge validation never connects to."),
-    "dns_resolver": Text("The name server that validation asks, as 10.0.0.53:53; the system's if empty."),
+    "dns_resolver": Text("DNS resolver for challenge validation, such as 10.0.0.53:53. Default: the system's."),
     "validation_cidrs": StringList(
-        "Blocks that validation may connect to though they are this machine's or link-local."
+        "CIDR blocks that validation may connect to even if they are loopback or link-local."
     ),
 }
 
 
 def _build_paths() -> Iterator[Path]:
-    role, issuer = {"role": Text("Name of the role.")}, {"issuer_ref": Text("The issuer: its id or name.")}
+    role, issuer = {"role": Text("Name of the role.")}, {"issuer_ref": Text("ID or name of the issuer.")}
     work = {
         "new-order": orders.new_order,
         "orders": orders.list_orders,
@@ -190,10 +192,13 @@ def _build_paths() -> Iterator[Path]:
         ("issuer/{issuer_ref}/roles/{role}/acme/", {**issuer, **role}),
     ):
         open_to_all: dict[str, Any] = {"fields": fields, "unauthenticated": True}
-        yield Path(f"{prefix}directory", read=read_directory, help="Where ACME's clients begin.", **open_to_all)
+        yield Path(f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **open_to_all)
         yield Path(f"{prefix}new-nonce", read=read_nonce, head=head_nonce, help="Get a nonce.", **open_to_all)
         yield Path(
-            f"{prefix}renewal-info/{{certificate}}", read=revocation.renewal_info, help="When to renew.", **open_to_all
+            f"{prefix}renewal-info/{{certificate}}",
+            read=revocation.renewal_info,
+            help="Read a certificate's renewal information (ARI).",
+            **open_to_all,
         )
         for pattern, handler in handlers.items():
             yield Path(
@@ -202,15 +207,20 @@ def _build_paths() -> Iterator[Path]:
                 update=handler,
                 unauthenticated=True,
                 where=Where.USUAL,
-                help="A request of ACME's clients.",
+                help="ACME protocol endpoint.",
             )
-        yield Path(f"{prefix}new-eab", fields=fields, update=accounts.create_eab, help="Let an account in.")
+        yield Path(
+            f"{prefix}new-eab",
+            fields=fields,
+            update=accounts.create_eab,
+            help="Create an external account binding (EAB).",
+        )
 
 
 PATHS = (
-    Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how ACME works."),
+    Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Configure ACME."),
     Path("eab", fields=PAGE_FIELDS, list=accounts.list_eabs, help="List external account bindings."),
-    Path("eab/{name}", delete=BINDINGS.delete, help="Remove an external account binding."),
+    Path("eab/{name}", delete=BINDINGS.delete, help="Delete an external account binding."),
     *management.PATHS,
     *_build_paths(),
 )

@@ -43,7 +43,7 @@ def parse_jws(fields: dict[str, Any]) -> UnverifiedJWS:
     try:
         header, payload, signature = (decode_base64url(fields[name]) for name in ("protected", "payload", "signature"))
     except Base64Invalid:
-        raise ACMEProblem("malformed", "the request has a part that is no base64url") from None
+        raise ACMEProblem("malformed", "a part of the request is not valid base64url") from None
     signed = f"{fields['protected']}.{fields['payload']}".encode()
     return UnverifiedJWS(_parse_json_object(header, "protected"), payload, signature, signed)
 
@@ -52,26 +52,26 @@ def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
     try:
         return msgspec.json.decode(raw, type=dict[str, Any])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        raise ACMEProblem("malformed", f"{name} is no JSON object") from None
+        raise ACMEProblem("malformed", f"{name} is not a JSON object") from None
 
 
 def parse_jwk(document: object) -> Key:
     """Parse and validate an account's public JWK. Raises ACMEProblem."""
     if not isinstance(document, dict) or len(msgspec.json.encode(document)) > KEY_BYTES_MAX:
-        raise ACMEProblem("badPublicKey", "jwk is no key, or a very large one")
+        raise ACMEProblem("badPublicKey", "jwk is not a key, or is too large")
     kind = document.get("kty")
     if not isinstance(kind, str) or kind not in {"EC", "OKP", "RSA"} or "d" in document:
         raise ACMEProblem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
     if kind == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
-        raise ACMEProblem("badPublicKey", "an RSA key has 2048 to 8192 bits")
+        raise ACMEProblem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     try:
         known = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
         key = import_key(known)
         key.thumbprint()
     except (JoseError, ValueError, TypeError, KeyError, AttributeError):
-        raise ACMEProblem("badPublicKey", "jwk cannot be read") from None
+        raise ACMEProblem("badPublicKey", "jwk cannot be parsed") from None
     if isinstance(key, RSAKey) and key.public_key.public_numbers().e.bit_length() > RSA_EXPONENT_BITS_MAX:
-        raise ACMEProblem("badPublicKey", f"the exponent of an RSA key has at most {RSA_EXPONENT_BITS_MAX} bits")
+        raise ACMEProblem("badPublicKey", f"the exponent of an RSA key must have at most {RSA_EXPONENT_BITS_MAX} bits")
     return key
 
 
@@ -81,7 +81,7 @@ def verify_signature(request: UnverifiedJWS, key: Key) -> None:
     if algorithm not in ALGORITHMS:
         raise ACMEProblem("badSignatureAlgorithm", f"alg must be one of {', '.join(ALGORITHMS)}")
     if not _is_signed(request, str(algorithm), key):
-        raise ACMEProblem("malformed", "the signature is not of this key")
+        raise ACMEProblem("malformed", "the signature does not match the key")
 
 
 def _is_signed(request: UnverifiedJWS, algorithm: str, key: Key) -> bool:
@@ -94,7 +94,7 @@ def _is_signed(request: UnverifiedJWS, algorithm: str, key: Key) -> bool:
 def verify_eab(document: object, secret: bytes, key: Key, url: str) -> None:
     """Raise ACMEProblem unless an external account binding is valid for this account key (RFC 8555, section 7.3.4)."""
     if not isinstance(document, dict):
-        raise ACMEProblem("malformed", "externalAccountBinding is no object")
+        raise ACMEProblem("malformed", "externalAccountBinding is not an object")
     binding = parse_jws(document)
     is_right = (
         binding.header.get("alg") == "HS256"

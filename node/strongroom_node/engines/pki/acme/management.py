@@ -98,7 +98,7 @@ PATHS = (
     Path(
         "acme/mgmt/account/keyid/{keyid}",
         fields={
-            "keyid": Text("The id of the account."),
+            "keyid": Text("ID of the account."),
             "status": Text("valid or revoked.", required=True, choices=_STATUSES),
         },
         read=read_account,

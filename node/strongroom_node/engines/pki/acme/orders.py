@@ -81,7 +81,8 @@ async def new_order(call: ACMERequest) -> Response:
     with call.engine.view.transaction() as tx:
         if len(tx.list_page(f"{OPEN_ORDERS}{call.account_id}/", limit=OPEN_ORDERS_MAX)) == OPEN_ORDERS_MAX:
             raise ACMEProblem(
-                "rateLimited", f"the account has {OPEN_ORDERS_MAX} open orders already; old ones end by themselves"
+                "rateLimited",
+                f"the account already has {OPEN_ORDERS_MAX} open orders; finalize them or wait until they expire",
             )
         if quota:
             QUOTAS[quota].acquire(tx, len(names), expires, call.engine.now())
@@ -105,15 +106,17 @@ async def new_order(call: ACMERequest) -> Response:
 def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
     given = data.get("identifiers")
     if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
-        raise ACMEProblem("malformed", f"an order has 1 to {IDENTIFIERS_MAX} identifiers")
+        raise ACMEProblem("malformed", f"an order must have 1 to {IDENTIFIERS_MAX} identifiers")
     found = []
     for each in given:
         kind, value = (each.get("type"), each.get("value")) if isinstance(each, dict) else (None, None)
         if not isinstance(kind, str) or kind not in {"dns", "ip"}:
-            raise ACMEProblem("unsupportedIdentifier", "identifiers are of type dns or ip")
+            raise ACMEProblem("unsupportedIdentifier", "identifiers must be of type dns or ip")
         address = canonicalize_ip_address(value) if isinstance(value, str) else ""
         if not isinstance(value, str) or not (address if kind == "ip" else is_host(value) and not address):
-            raise ACMEProblem("rejectedIdentifier", f"an identifier is no {'address' if kind == 'ip' else 'host name'}")
+            raise ACMEProblem(
+                "rejectedIdentifier", f"an identifier is not a valid {'address' if kind == 'ip' else 'host name'}"
+            )
         found.append(Identifier(str(kind), address if kind == "ip" else value.lower()))
     return tuple(dict.fromkeys(found))
 
@@ -250,7 +253,7 @@ async def _read_csr(call: ACMERequest, order: Order) -> CSR:
     try:
         text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
     except Base64Invalid:
-        raise ACMEProblem("badCSR", "csr is no base64url") from None
+        raise ACMEProblem("badCSR", "csr is not valid base64url") from None
     try:
         csr = await load_csr(call.engine, text)
         found = extract_csr_sans(csr)
@@ -259,7 +262,7 @@ async def _read_csr(call: ACMERequest, order: Order) -> CSR:
     common = csr.subject.get_all(NameOID.COMMON_NAME)
     asked = {canonicalize_ip_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
     if asked != {each.value for each in order.identifiers} or found.uris or found.others or found.unsupported:
-        raise ACMEProblem("badCSR", "the CSR has other names than the order")
+        raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
         raise ACMEProblem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
     return csr

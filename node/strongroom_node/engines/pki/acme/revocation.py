@@ -40,10 +40,10 @@ async def revoke(call: ACMERequest) -> Response:
     try:
         certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
     except (*UNREADABLE, Base64Invalid):
-        raise ACMEProblem("malformed", "certificate cannot be read") from None
+        raise ACMEProblem("malformed", "certificate cannot be parsed") from None
     found = find_stored_certificate(call.engine, certificate.serial_number)
     if found is None or found[0].der != certificate.der:
-        raise ACMEProblem("malformed", "the certificate is not of this server")
+        raise ACMEProblem("malformed", "the certificate was not issued by this server")
     if not _is_owner(call, certificate):
         raise ACMEProblem("unauthorized", "the certificate was issued to another account, and this is not its key")
     if call.engine.view.index_of(REVOKED + format_serial_key(certificate.serial_number)):

@@ -67,7 +67,9 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
     policy = config.default_directory_policy
     name = request.fields.get("role", policy.removeprefix("role:") if policy.startswith("role:") else "")
     if not name and policy != VERBATIM:
-        raise ACMEProblem("unauthorized", "this directory issues nothing: name a role in its path")
+        raise ACMEProblem(
+            "unauthorized", "this directory is disabled by default_directory_policy: use a role's directory"
+        )
     if name and "*" not in config.allowed_roles and name not in config.allowed_roles:
         raise ACMEProblem("unauthorized", f"role {name} may not be used with ACME")
     role = ROLES.get(engine.view, name) if name else _ANY
@@ -144,7 +146,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
     key = parse_jwk(sent.header["jwk"] if account is None else account.key)
     verify_signature(sent, key)
     if sent.header.get("url") != f"{engine.get_cluster_config().path}/{request.relative}":
-        raise ACMEProblem("unauthorized", "the header's url is not the address of this request")
+        raise ACMEProblem("unauthorized", "the header's url does not match the request URL")
     call = ACMERequest(
         engine,
         request,
@@ -183,9 +185,9 @@ def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str
     """Return when a valid, unused nonce was issued. Raises ACMEProblem."""
     issued = verify_nonce(store.get(SECRET) or b"", nonce, engine.now())
     if issued is None:
-        raise ACMEProblem("badNonce", "the nonce is not of this server, or too old")
+        raise ACMEProblem("badNonce", "the nonce is invalid or expired")
     if store.get(f"acme/nonce/{nonce}") is not None:
-        raise ACMEProblem("badNonce", "the nonce was used before")
+        raise ACMEProblem("badNonce", "the nonce was already used")
     return issued
 
 

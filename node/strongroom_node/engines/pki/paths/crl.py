@@ -61,7 +61,7 @@ class _CRLStream:
             self._left -= len(piece)
             yield piece
         if self._left:
-            raise Unavailable("the revocation list was replaced while it was sent")
+            raise Unavailable("the CRL was replaced during the download")
 
     def close(self) -> None:
         """Do nothing: the stream holds no resources."""
@@ -80,7 +80,7 @@ def _load_complete(engine: PKIEngine, request: Request) -> bytes:
     if head is None:
         return b""
     if _compute_crl_size(head) > TEXT_BYTES_MAX:
-        raise BadRequest(f"the revocation list has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
+        raise BadRequest(f"the CRL has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
     return b"".join(iter_crl_chunks(engine, authority, head))
 
 
@@ -192,7 +192,7 @@ async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     response = Response(data={"success": True})
     for authority, issuer in map_cas_to_issuers(engine).items():
         if find_revocation_signer(engine, authority) is None:
-            response.warn(f"no issuer of {issuer.certificate.subject} may sign revocation lists")
+            response.warn(f"no issuer of {issuer.certificate.subject} may sign CRLs")
         else:
             await (publish_delta_crl if delta else publish_crl)(engine, authority)
     return response
@@ -268,15 +268,15 @@ _IGNORED_SETTINGS: Final = {
     **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _ONE_CRL),
 }
 _CONFIG: Final[dict[str, Field]] = {
-    "expiry": Text("How long a list is good."),
-    "disable": Bool("Whether lists are empty."),
-    "auto_rebuild": Bool("Whether lists are made by time; otherwise each revocation waits for one."),
-    "auto_rebuild_grace_period": Text("How long before its end a list is made anew."),
-    "enable_delta": Bool("Whether the latest changes have a list of their own."),
-    "delta_rebuild_interval": Text("How often that is made."),
-    "allow_expired_cert_revocation": Bool("Whether certificates that have ended can be revoked."),
-    "ocsp_disable": Bool("Whether OCSP is off."),
-    "ocsp_expiry": Text("How long an OCSP answer is good."),
+    "expiry": Text("Validity period of a CRL."),
+    "disable": Bool("Whether CRLs are disabled, which publishes them empty."),
+    "auto_rebuild": Bool("Whether to rebuild CRLs periodically instead of on each revocation."),
+    "auto_rebuild_grace_period": Text("How long before its expiry a CRL is rebuilt."),
+    "enable_delta": Bool("Whether to build delta CRLs."),
+    "delta_rebuild_interval": Text("Interval between delta CRL rebuilds."),
+    "allow_expired_cert_revocation": Bool("Whether expired certificates can be revoked."),
+    "ocsp_disable": Bool("Whether the OCSP responder is disabled."),
+    "ocsp_expiry": Text("Validity period of an OCSP response."),
     **{
         name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but without effect: {reason}.")
         for name, reason in _IGNORED_SETTINGS.items()
@@ -303,16 +303,16 @@ def _build_paths() -> Iterable[Path]:
                         fields=fields,
                         read=handler,
                         unauthenticated=True,
-                        help="Fetch a revocation list.",
+                        help="Fetch a CRL.",
                     )
     for name, json, files in (("crl", read_json, complete), ("delta-crl", read_delta_json, delta)):
         for ending, handler in {"": json, "/raw": files[""], "/raw/pem": files["/pem"]}.items():
-            yield Path(f"cert/{name}{ending}", read=handler, unauthenticated=True, help="Read a revocation list.")
+            yield Path(f"cert/{name}{ending}", read=handler, unauthenticated=True, help="Read a CRL.")
 
 
 PATHS = (
-    Path("crl/rotate", read=rotate, side_effects=True, help="Make the revocation lists anew."),
-    Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Make the lists of latest changes anew."),
-    Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Read and set how lists are made."),
+    Path("crl/rotate", read=rotate, side_effects=True, help="Rebuild the CRLs."),
+    Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Rebuild the delta CRLs."),
+    Path("config/crl", fields=_CONFIG, read=read_config, update=write_config, help="Configure CRLs and OCSP."),
     *_build_paths(),
 )

@@ -142,7 +142,7 @@ def _list_issuer_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[
 
 def _build_paths() -> Iterable[Path]:
     issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.")}
-    serial = {"serial": Text("Serial number in hexadecimal digits, with colons, dashes or without.")}
+    serial = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
     for pattern, handler, fields, text in (
         ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
         ("ca/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),

@@ -43,7 +43,7 @@ def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
         cause = explain_missing_pem(text, "the bundle")
         raise BadRequest(f"error when parsing the bundle: invalid PEM data: {cause}") from None
     if not 0 < len(blocks) <= PARTS_MAX:
-        raise BadRequest(f"a bundle has 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
+        raise BadRequest(f"a bundle must have 1 to {PARTS_MAX} certificates and keys, not {len(blocks)}")
     certificates = [
         _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
     ]
@@ -121,7 +121,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
 _BUNDLE: Final[dict[str, Field]] = {"pem_bundle": Text("Certificates and private keys in PEM.", secret=True)}
 
 PATHS = (
-    Path("config/ca", fields=_BUNDLE, update=import_bundle, answer=responses.IMPORTED, help="Import an authority."),
+    Path("config/ca", fields=_BUNDLE, update=import_bundle, answer=responses.IMPORTED, help="Import a CA."),
     Path(
         "issuers/import/bundle",
         fields=_BUNDLE,

@@ -160,13 +160,13 @@ _INTERMEDIATE: Final[dict[str, Field]] = {
         "Whether the issuer's `leaf_not_after_behavior` applies. Otherwise the validity is truncated to the issuer's."
     ),
     "issuer_name": Ignored("the signed certificate is not imported; name the issuer on the mount that has its key"),
-    "use_csr_values": Bool("Whether subject and extensions are those of the CSR."),
-    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+    "use_csr_values": Bool("Whether to copy the subject and extensions from the CSR."),
+    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
 }
 _SELF_ISSUED: Final[dict[str, Field]] = {
     "certificate": Text("The root in PEM.", required=True),
     "require_matching_certificate_algorithms": Bool("Whether its key must be of the issuer's type."),
-    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
 }
 
 PATHS = (
@@ -187,7 +187,7 @@ PATHS = (
             update=sign_self_issued,
             sudo=True,
             answer=responses.SIGNED,
-            help="Sign a root of others.",
+            help="Cross-sign a self-issued root CA.",
         )
         for pattern in ("root/sign-self-issued", "issuer/{issuer_ref}/sign-self-issued")
     ),

@@ -231,7 +231,7 @@ def _build_response_data(
 def _list_constraint_warnings(way: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
     """Return a warning for each host that violates the name constraints of a CA in the chain."""
     found = dict.fromkeys(host for each in way for host in each.dns_constraints.find_violations(hosts))
-    return [f"clients will refuse {host}: it is outside of the name constraints of the issuer" for host in found]
+    return [f"clients will reject {host}: it is outside of the name constraints of the issuer" for host in found]
 
 
 async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
@@ -266,27 +266,29 @@ _COMMON: Final[dict[str, Field]] = {
     "role": Text("Name of the role.", of="roles"),
     "issuer_ref": Ignored("the role chooses the issuer; use the path issuer/<ref>/... for another", default="default"),
     "cert_metadata": Ignored("certificate metadata is a feature of Vault Enterprise, and is not stored"),
-    "remove_roots_from_chain": Bool("Whether the chain is shown without its root."),
-    "dry_run": Bool("Answer what would be issued, or every reason why nothing would be. Nothing is made."),
+    "remove_roots_from_chain": Bool("Whether to omit the root from the chain."),
+    "dry_run": Bool("Return what would be issued, or every reason for rejection, without issuing anything."),
 }
 _ISSUE: Final[dict[str, Field]] = {
     **_COMMON,
     "key_type": Text("Type of the new key, if the role allows any."),
-    "key_bits": Int("Its bits; 0 for the type's usual ones."),
+    "key_bits": Int("Key size in bits; 0 for the key type's default."),
 }
 _SIGN: Final[dict[str, Field]] = {**_COMMON, "csr": CSR_FIELD}
 _VERBATIM: Final[dict[str, Field]] = {
     **_SIGN,
     "issuer_ref": Text("The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim."),
-    "key_usage": StringList("What the key is for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
-    "ext_key_usage": StringList("What else the certificate is for, by name."),
-    "ext_key_usage_oids": StringList("What else it is for, by OID."),
-    "signature_bits": Int("Bits of the hash with which an RSA issuer signs.", default=0),
+    "key_usage": StringList("Key usages.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
+    "ext_key_usage": StringList("Extended key usages, by name."),
+    "ext_key_usage_oids": StringList("Extended key usages, by OID."),
+    "signature_bits": Int("Hash size in bits for an RSA issuer's signatures.", default=0),
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),
-    "basic_constraints_valid_for_non_ca": Bool("Whether the certificate says that it is no authority's."),
+    "basic_constraints_valid_for_non_ca": Bool(
+        "Whether to add basic constraints that mark the certificate as not a CA."
+    ),
 }
 _ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller may also use sign-verbatim/<role>.")}
-_ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its id or its name.")}
+_ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its ID or its name.")}
 
 
 def _is_write(engine: PKIEngine, names: Mapping[str, str]) -> bool:
@@ -306,7 +308,7 @@ def _build_paths() -> Iterator[Path]:
             where=Where.ANY,
             writes=_is_write,
             answer=responses.ISSUED,
-            help="Make a key and a certificate.",
+            help="Generate a private key and issue a certificate.",
         )
         yield Path(
             prefix + "sign/{role}",
@@ -325,7 +327,7 @@ def _build_paths() -> Iterator[Path]:
                 where=Where.ANY,
                 writes=_is_write,
                 answer=responses.SIGNED,
-                help="Sign a CSR as it is.",
+                help="Sign a CSR verbatim.",
             )
 
 

@@ -157,7 +157,7 @@ def _resolve_manual_chain(references: list[str], known: NameDirectory, own_id: s
         for reference in references
     )
     if len(chain) > CHAIN_LENGTH_MAX or len(set(chain)) != len(chain):
-        raise BadRequest(f"manual_chain has at most {CHAIN_LENGTH_MAX} issuers, each once")
+        raise BadRequest(f"manual_chain can have at most {CHAIN_LENGTH_MAX} issuers, without duplicates")
     return chain
 
 
@@ -259,20 +259,20 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     "issuer_ref": Text("`default`, or the issuer's id or name."),
-    "issuer_name": Text("Another name of the issuer."),
+    "issuer_name": Text("Name of the issuer."),
     "leaf_not_after_behavior": Text(
-        "What becomes of a certificate that would outlive the issuer: err, truncate, permit or always_enforce_err.",
+        "Behavior if a certificate would outlive the issuer: err, truncate, permit or always_enforce_err.",
         default="err",
         choices=LEAF_BEHAVIORS,
     ),
     "usage": StringList("What the issuer may be used for: read-only, issuing-certificates, crl-signing, ocsp-signing."),
-    "manual_chain": StringList("The chain in responses: `self`, then ids or names. Built automatically if empty."),
-    "revocation_signature_algorithm": Text("How lists are signed; as the key wants it if empty."),
-    "enable_aia_url_templating": Bool("Whether `{{issuer_id}}` and its like in addresses are filled in."),
+    "manual_chain": StringList("The chain in responses: `self`, then IDs or names. Built automatically if empty."),
+    "revocation_signature_algorithm": Text("Signature algorithm for CRLs. Default: chosen by the key type."),
+    "enable_aia_url_templating": Bool("Whether to expand templates such as `{{issuer_id}}` in the URLs."),
     **ADDRESS_FIELDS,
 }
 _CONFIG_FIELDS: Final[dict[str, Field]] = {
-    "default": Text("The issuer that is used when none is named: its id or name."),
+    "default": Text("ID or name of the default issuer."),
     "default_follows_latest_issuer": Bool("Whether each new issuer with a key becomes the default."),
 }
 
@@ -286,20 +286,20 @@ PATHS = (
         patch=write,
         delete=delete,
         answer=responses.ISSUER,
-        help="Read, change and remove an issuer.",
+        help="Read, update or delete an issuer.",
     ),
     Path(
         "config/issuers",
         fields=_CONFIG_FIELDS,
         read=read_config,
         update=write_config,
-        help="Choose the default issuer.",
+        help="Read or set the default issuer.",
     ),
     Path(
         "root/replace",
         fields={"default": Text("The issuer that becomes the default.", default="next")},
         update=write_config,
-        help="Let the next root take over.",
+        help="Make the next root the default issuer.",
     ),
-    Path("root", delete=delete_root, sudo=True, help="Remove all issuers and keys."),
+    Path("root", delete=delete_root, sudo=True, help="Delete all issuers and keys."),
 )

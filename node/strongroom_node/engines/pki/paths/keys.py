@@ -34,7 +34,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response, listing
 
-NO_KMS: Final = "keys of a KMS are not supported: make an internal key"
+NO_KMS: Final = "KMS keys are not supported: generate an internal key"
 
 
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
@@ -57,7 +57,7 @@ async def generate(engine: PKIEngine, request: Request) -> Response | None:
     if exported == "kms":
         raise BadRequest(NO_KMS)
     if exported not in {"internal", "exported"}:
-        raise BadRequest('keys are generated as "internal" or "exported"')
+        raise BadRequest('keys must be generated as "internal" or "exported"')
     kind = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"))
     if kind.type == "any":
         raise BadRequest("unknown key type any")
@@ -170,7 +170,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 KEY_FIELDS: Final[dict[str, Field]] = {
     "key_type": Text("Type of the new key: rsa, ec or ed25519.", default="rsa", common=True),
-    "key_bits": Int("Its bits; 0 for the type's usual ones.", default=0),
+    "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
     "key_name": Text("Name of the key."),
     **dict.fromkeys(
         ("managed_key_id", "managed_key_name"),
@@ -190,18 +190,18 @@ PATHS = (
     ),
     Path(
         "key/{key_ref}",
-        fields={"key_ref": Text("`default`, or the key's id or name."), "key_name": Text("Another name of the key.")},
+        fields={"key_ref": Text("`default`, or the key's id or name."), "key_name": Text("Name of the key.")},
         read=read,
         update=rename,
         delete=delete,
         answer=responses.KEY,
-        help="Read, name and remove a key.",
+        help="Read, rename or delete a key.",
     ),
     Path(
         "config/keys",
-        fields={"default": Text("The key that is used when none is named: its id or name.")},
+        fields={"default": Text("ID or name of the default key.")},
         read=read_config,
         update=write_config,
-        help="Read and choose the default key.",
+        help="Read or set the default key.",
     ),
 )

@@ -107,7 +107,7 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
     """Return the request's nonce, if any. Raises ValueError if it is empty or too long."""
     nonce = next((each.value for each in request.extensions if isinstance(each.value, x509.OCSPNonce)), None)
     if nonce is not None and not 0 < len(nonce.nonce) <= NONCE_BYTES_MAX:
-        raise ValueError(f"a nonce has 1 to {NONCE_BYTES_MAX} bytes")
+        raise ValueError(f"a nonce must have 1 to {NONCE_BYTES_MAX} bytes")
     return nonce
 
 
@@ -156,7 +156,7 @@ PATHS = (
             unauthenticated=True,
             bodies=frozenset({REQUEST_CONTENT_TYPE}),
             where=Where.ANY,
-            help="Answer an OCSP request.",
+            help="Respond to an OCSP request.",
         )
         for pattern in ("ocsp", "unified-ocsp")
     ),
@@ -167,7 +167,7 @@ PATHS = (
             read=handle_get,
             unauthenticated=True,
             verbatim=True,
-            help="Answer an OCSP request in a URL.",
+            help="Respond to an OCSP request in the URL.",
         )
         for pattern in ("ocsp/{req+}", "unified-ocsp/{req+}")
     ),

@@ -58,7 +58,7 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
             is_ours = crl.is_signature_valid(issuer.public_key())
             entries = list(crl)
         except UNREADABLE:
-            raise BadRequest(f"failed decoding crl {number}: it is no single PEM block with a list") from None
+            raise BadRequest(f"failed decoding crl {number}: it is not a single PEM block with a CRL") from None
         if not is_ours:
             raise BadRequest(f"CRL index: {number} was not signed by requested issuer")
         _check_entry_count(len(found) + len(entries))
@@ -88,7 +88,9 @@ def _parse_entries(certificates: object, more: object) -> tuple[CRLEntries, Exte
     for number, each in enumerate(given):
         serial = parse_serial(str(each.get("serial_number", "")))
         if serial is None:
-            raise BadRequest(f"failed parsing serial_number from entry {number}: it has up to 40 hexadecimal digits")
+            raise BadRequest(
+                f"failed parsing serial_number from entry {number}: it must have at most 40 hexadecimal digits"
+            )
         if serial in found:
             raise BadRequest(f"duplicate serial number: {format_serial(serial)}, entry {number}")
         time = each.get("revocation_time", "")
@@ -101,7 +103,7 @@ def _parse_entries(certificates: object, more: object) -> tuple[CRLEntries, Exte
         except IssuanceRejected as refused:
             raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
         except (ValueError, OverflowError, OSError) as error:
-            raise BadRequest(f"entry {number} cannot be written: {error}") from None
+            raise BadRequest(f"entry {number} cannot be encoded: {error}") from None
     return found, _parse_extensions(more), []
 
 
@@ -109,7 +111,7 @@ def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
     if value is None:
         return []
     if not isinstance(value, list) or not all(isinstance(each, dict) for each in value):
-        raise BadRequest(f"{field} is a list of objects")
+        raise BadRequest(f"{field} must be a list of objects")
     return value
 
 
@@ -121,9 +123,9 @@ def _parse_extensions(value: object) -> Extensions:
             kind = x509.ObjectIdentifier(str(each.get("id", "")))
             content = decode_base64(str(each.get("value", "")))
         except (ValueError, Base64Invalid):
-            raise BadRequest("an extension has an id, as 1.2.3.4, and a value in base64") from None
+            raise BadRequest("an extension needs an id, such as 1.2.3.4, and a value in base64") from None
         if kind in _OURS:
-            raise BadRequest(f"the extension {kind.dotted_string} is reserved: the list has its own")
+            raise BadRequest(f"the extension {kind.dotted_string} is reserved: it is added to the CRL automatically")
         if kind in found:
             raise BadRequest(f"duplicate extension id: {kind.dotted_string}")
         is_critical = str(each.get("critical", "")).lower() in {"true", "1", "t"}
@@ -133,7 +135,7 @@ def _parse_extensions(value: object) -> Extensions:
 
 def _check_entry_count(length: int) -> None:
     if length > ENTRIES_MAX:
-        raise BadRequest(f"a list that is signed on request has at most {ENTRIES_MAX} entries")
+        raise BadRequest(f"a CRL that is signed on request can have at most {ENTRIES_MAX} entries")
 
 
 async def _handle_signing_request(
@@ -190,9 +192,9 @@ def _sign_crl(
 _COMMON: Final[dict[str, Field]] = {
     "issuer_ref": Text("`default`, or the issuer's id or name."),
     "crl_number": Int("The list's number."),
-    "delta_crl_base_number": Int("Number of the list that this one changes; -1 for a complete list.", default=-1),
-    "next_update": Text("How long the list is good.", default="72h"),
-    "format": Text("pem, or der for base64 of it.", default="pem"),
+    "delta_crl_base_number": Int("Number of the base CRL for a delta CRL; -1 for a complete CRL.", default=-1),
+    "next_update": Text("Validity period of the CRL.", default="72h"),
+    "format": Text("pem, or der for base64-encoded DER.", default="pem"),
 }
 
 PATHS = (
@@ -200,12 +202,12 @@ PATHS = (
         "issuer/{issuer_ref}/resign-crls",
         fields={
             **_COMMON,
-            "crls": StringList("Lists in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
+            "crls": StringList("CRLs in PEM, signed by this issuer's key.", max_length=BULK_LENGTH_MAX),
         },
         update=resign_crls,
         where=Where.ANY,
         answer=responses.CRL,
-        help="Combine revocation lists of several clusters.",
+        help="Combine the CRLs of several clusters.",
     ),
     Path(
         "issuer/{issuer_ref}/sign-revocation-list",
@@ -216,11 +218,11 @@ PATHS = (
                 max_length=BULK_LENGTH_MAX,
                 max_items=ENTRIES_MAX,
             ),
-            "extensions": AnyValue("Further extensions of the list: id, critical, and value in base64."),
+            "extensions": AnyValue("Additional CRL extensions: id, critical, and value in base64."),
         },
         update=sign_revocation_list,
         where=Where.ANY,
         answer=responses.CRL,
-        help="Sign a revocation list with any entries.",
+        help="Sign a CRL with arbitrary entries.",
     ),
 )

@@ -51,12 +51,11 @@ _ALREADY_EXPIRED: Final = (
     "revoking expired certificates."
 )
 _SERIAL_CONFLICT: Final = (
-    "a certificate of another authority with the same serial number is revoked already, and a mount keeps one "
-    "revocation for each number: this one is not revoked; import its issuer into a mount of its own"
+    "a certificate from another CA with the same serial number is already revoked, and a mount "
+    "stores one revocation per serial number: this one is not revoked; import its issuer into a "
+    "separate mount"
 )
-_NO_CRL: Final = (
-    "The certificate is revoked, and OCSP says so, but no issuer of its authority may sign a revocation list."
-)
+_NO_CRL: Final = "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
 
 _log = structlog.get_logger("pki")
 
@@ -228,7 +227,7 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
 def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tuple[str, list[str]]:
     """Record an issuer's revocation with its parent CA. Return that CA's ID ("" if not possible) and warnings."""
     if len(issuer.stored.chain) < 2:
-        return "", ["The authority that signed this issuer is not here: ask it to revoke the certificate."]
+        return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
     signer, serial = issuer.stored.chain[1], issuer.certificate.serial_number
     authority = load_issuer(tx, signer).ca_id
     before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)

@@ -81,7 +81,7 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
 def validate_role(role: Role) -> Role:
     """Return the role in its stored form. Raises BadRequest for settings that no certificate could satisfy."""
     if sum(len(value) for value in msgspec.structs.astuple(role) if isinstance(value, tuple)) > ITEMS_MAX:
-        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items together")
+        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items in total")
     if role.serial_number_source not in {"", "json-csr", "json"}:
         raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
     if role.ttl > role.max_ttl > 0:
@@ -94,7 +94,7 @@ def validate_role(role: Role) -> Role:
     _check_other_sans(role)
     _check_times(role)
     if any(len(country) != 2 for country in role.country):
-        raise BadRequest("country has codes of two letters, such as DE")
+        raise BadRequest("country must contain two-letter codes, such as DE")
     return msgspec.structs.replace(
         role,
         key_bits=kind.bits,
@@ -119,7 +119,7 @@ def _check_other_sans(role: Role) -> None:
 
 def _check_times(role: Role) -> None:
     if role.not_before_bound not in NOT_BEFORE_BOUNDS:
-        raise BadRequest(f"not_before_bound is one of {', '.join(NOT_BEFORE_BOUNDS)}")
+        raise BadRequest(f"not_before_bound must be one of {', '.join(NOT_BEFORE_BOUNDS)}")
     moments = {"not_before": role.not_before, "not_after": role.not_after}
     if role.not_after_bound not in NOT_AFTER_BOUNDS:
         moments["not_after_bound"] = role.not_after_bound
@@ -145,71 +145,75 @@ def _parse_cn_validations(given: tuple[str, ...]) -> tuple[str, ...]:
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the role."),
     "backend": Ignored("the mount is the one in the path"),
-    "issuer_ref": Text("The issuer that signs: `default`, its id or its name.", default="default"),
+    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", default="default"),
     # --- names
-    "allowed_domains": StringList("Domains that certificates may be for.", common=True),
+    "allowed_domains": StringList("Domains that certificates may be issued for.", common=True),
     "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
-    "allow_globs_in_identity_templates": Bool("Whether a value that is filled in may have a *."),
+    "allow_globs_in_identity_templates": Bool("Whether an expanded identity template may contain a *."),
     "allow_bare_domains": Bool("Whether a name may be one of the domains itself.", common=True),
-    "allow_subdomains": Bool("Whether a name may be below one of the domains.", common=True),
-    "allow_glob_domains": Bool("Whether a * in a domain stands for any characters."),
-    "allow_wildcard_certificates": Bool("Whether a name may have a wildcard.", default=True),
+    "allow_subdomains": Bool("Whether subdomains of the allowed domains are allowed.", common=True),
+    "allow_glob_domains": Bool("Whether a * in an allowed domain is a glob pattern."),
+    "allow_wildcard_certificates": Bool("Whether wildcard certificates are allowed.", default=True),
     "allow_any_name": Bool("Whether every name is allowed."),
     "allow_localhost": Bool("Whether localhost is allowed.", default=True),
     "allow_token_displayname": Bool("Whether a name may be the display name of the caller's token."),
     "enforce_hostnames": Bool("Whether names must be host names or email addresses.", default=True),
-    "require_cn": Bool("Whether there must be a common name.", default=True),
+    "require_cn": Bool("Whether a common name is required.", default=True),
     "cn_validations": StringList(
         "What a common name may be: email, hostname, or disabled.", default=["email", "hostname"]
     ),
-    "allow_ip_sans": Bool("Whether a certificate may be for IP addresses.", default=True),
-    "allowed_ip_sans_cidr": StringList("Blocks of addresses in which they must be; any if empty."),
-    "allowed_uri_sans": StringList("Patterns of URIs; none is allowed if empty."),
+    "allow_ip_sans": Bool("Whether IP SANs are allowed.", default=True),
+    "allowed_ip_sans_cidr": StringList("CIDR blocks that IP SANs must be in; any if empty."),
+    "allowed_uri_sans": StringList("Patterns for allowed URI SANs; none is allowed if empty."),
     "allowed_uri_sans_template": Bool("Whether `allowed_uri_sans` has identity templates."),
-    "allowed_other_sans": StringList("Patterns of other names, as <oid>;UTF8:<pattern>; * for all."),
+    "allowed_other_sans": StringList("Patterns for allowed otherName SANs, as <oid>;UTF8:<pattern>; * for all."),
     "allowed_serial_numbers": StringList("Patterns of serial numbers in the subject."),
     "serial_number_source": Text(
         "Source of the subject's serial number: json-csr (the request, else the CSR) or json.", default="json-csr"
     ),
-    "allowed_user_ids": StringList("Patterns of user ids in the subject."),
-    "use_csr_common_name": Bool("Whether the common name is that of the CSR.", default=True),
-    "use_csr_sans": Bool("Whether the alternative names are those of the CSR.", default=True),
+    "allowed_user_ids": StringList("Patterns of user IDs in the subject."),
+    "use_csr_common_name": Bool("Whether to use the CSR's common name.", default=True),
+    "use_csr_sans": Bool("Whether to use the CSR's SANs.", default=True),
     # --- validity
-    "ttl": Duration("How long certificates last if a request does not say."),
-    "max_ttl": Duration("How long certificates may last.", common=True),
-    "not_before_duration": Duration("How long before now they begin, for clocks that are late.", default=30),
-    "not_before": Text("When every certificate begins."),
-    "not_before_bound": Text("Whether a request may say that: permit, duration or forbid.", default="permit"),
+    "ttl": Duration("Default TTL of certificates."),
+    "max_ttl": Duration("Maximum TTL of certificates.", common=True),
+    "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
+    "not_before": Text("Fixed start of the validity period for all certificates."),
+    "not_before_bound": Text("Limit on a request's `not_before`: permit, duration or forbid.", default="permit"),
     "allow_backdating": Bool(
         "Whether a request's `not_before` may precede `not_before_duration`. Writing `not_before_bound=permit` sets it."
     ),
-    "not_after": Text("When every certificate ends."),
-    "not_after_bound": Text("Whether a request may say that: permit, ttl-limited, forbid or a time.", default="permit"),
+    "not_after": Text("Fixed expiry time for all certificates."),
+    "not_after_bound": Text(
+        "Limit on a request's `not_after`: permit, ttl-limited, forbid or a timestamp.", default="permit"
+    ),
     # --- keys and usages
-    "key_type": Text("Type of keys: rsa, ec, ed25519, or any for those of CSRs.", default="rsa", common=True),
-    "key_bits": Int("Bits of keys that are made, the fewest of those of CSRs; 0 for the usual ones."),
-    "signature_bits": Int("Bits of the hash with which an RSA issuer signs; 0 for the usual ones."),
+    "key_type": Text("Key type: rsa, ec, ed25519, or any to accept every type in CSRs.", default="rsa", common=True),
+    "key_bits": Int("Size of generated keys, and minimum size of keys in CSRs, in bits; 0 for the default."),
+    "signature_bits": Int("Hash size in bits for an RSA issuer's signatures; 0 for the default."),
     "use_pss": Bool("Whether an RSA issuer signs with PSS."),
-    "server_flag": Bool("Whether certificates are for servers.", default=True),
-    "client_flag": Bool("Whether certificates are for clients.", default=True),
-    "code_signing_flag": Bool("Whether certificates are for signing code."),
-    "email_protection_flag": Bool("Whether certificates are for email."),
-    "key_usage": StringList("What keys are for.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
-    "ext_key_usage": StringList("What else certificates are for, by name."),
-    "ext_key_usage_oids": StringList("What else certificates are for, by OID."),
+    "server_flag": Bool("Whether to add the ServerAuth extended key usage.", default=True),
+    "client_flag": Bool("Whether to add the ClientAuth extended key usage.", default=True),
+    "code_signing_flag": Bool("Whether to add the CodeSigning extended key usage."),
+    "email_protection_flag": Bool("Whether to add the EmailProtection extended key usage."),
+    "key_usage": StringList("Key usages.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
+    "ext_key_usage": StringList("Extended key usages, by name."),
+    "ext_key_usage_oids": StringList("Extended key usages, by OID."),
     "policy_identifiers": PolicyListField("OIDs of policies, or objects with `oid`, `notice` and `cps`."),
-    "basic_constraints_valid_for_non_ca": Bool("Whether certificates say that they are no authority's."),
+    "basic_constraints_valid_for_non_ca": Bool("Whether to add basic constraints that mark certificates as not a CA."),
     # --- subject
-    "organization": StringList("O of the subject."),
-    "ou": StringList("OU of the subject."),
-    "country": StringList("C of the subject: two letters."),
-    "locality": StringList("L of the subject."),
-    "province": StringList("ST of the subject."),
-    "street_address": StringList("Street of the subject."),
+    "organization": StringList("Organization (O) of the subject."),
+    "ou": StringList("Organizational unit (OU) of the subject."),
+    "country": StringList("Country (C) of the subject: two letters."),
+    "locality": StringList("Locality (L) of the subject."),
+    "province": StringList("Province (ST) of the subject."),
+    "street_address": StringList("Street address of the subject."),
     "postal_code": StringList("Postal code of the subject."),
     # --- storage and leases
-    "generate_lease": Bool("Whether each certificate has a lease, whose end revokes it."),
-    "no_store": Bool("Whether certificates are not kept: faster, but only who has one can revoke it."),
+    "generate_lease": Bool("Whether each certificate gets a lease. Revoking the lease revokes the certificate."),
+    "no_store": Bool(
+        "Whether to skip storing certificates. This is faster, but revocation then needs the certificate itself."
+    ),
 }
 
 _LIST, _ONE = ROLES.paths(
@@ -217,7 +221,7 @@ _LIST, _ONE = ROLES.paths(
     fields=_FIELDS,
     describe=describe_role,
     write=write,
-    help="Make, read, change and delete roles.",
+    help="Create, read, update and delete roles.",
     list_help="List the names of roles.",
 )
 PATHS = (_LIST, replace(_ONE, patch=write))

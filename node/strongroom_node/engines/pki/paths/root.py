@@ -142,7 +142,9 @@ def _add_exported(data: dict[str, Any], request: Request, private: keypair.Priva
 
 def _add_root_warnings(response: Response, contents: CertificateTemplate, addresses: CertificateURLs) -> None:
     if contents.subject == EMPTY_NAME.encoded:
-        response.warn("This issuer certificate has no subject; many clients will refuse what it issues.")
+        response.warn(
+            "This issuer certificate has no subject; many clients will reject the certificates that it issues."
+        )
     if addresses.is_empty:
         response.warn(MISSING)
 
@@ -201,17 +203,17 @@ _NEW_KEY: Final[dict[str, Field]] = {
     **CA_FIELDS,
     **FORMAT_FIELDS,
     "exported": Text(
-        "`internal`, `exported` to be shown the private key once, or `existing` for the key of `key_ref`.",
+        "`internal`, `exported` to return the private key once, or `existing` to use the key of `key_ref`.",
         choices=("internal", "exported", "existing"),
     ),
-    "key_ref": Text("The key that is used: `default`, its id or its name.", default="default"),
+    "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
 _ROOT: Final[dict[str, Field]] = {**_NEW_KEY, "issuer_name": Text("Name of the issuer.", common=True)}
 _CSR: Final[dict[str, Field]] = {
     **_NEW_KEY,
-    "add_basic_constraints": Bool("Whether the CSR says that it is for an authority, as some servers want it."),
+    "add_basic_constraints": Bool("Whether to add CA basic constraints to the CSR, which some signing CAs require."),
 }
 
 PATHS = (
@@ -220,7 +222,13 @@ PATHS = (
         for pattern in ("root/generate/{exported}", "root/rotate/{exported}", "issuers/generate/root/{exported}")
     ),
     *(
-        Path(pattern, fields=_CSR, update=generate_csr, answer=responses.CSR, help="Make a CSR for an intermediate.")
+        Path(
+            pattern,
+            fields=_CSR,
+            update=generate_csr,
+            answer=responses.CSR,
+            help="Generate a CSR for an intermediate CA.",
+        )
         for pattern in (
             "intermediate/generate/{exported}",
             "issuers/generate/intermediate/{exported}",

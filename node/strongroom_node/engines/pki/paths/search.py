@@ -53,13 +53,13 @@ def _list_serials(engine: PKIEngine, request: Request, folder: str, most: int) -
     after, limit = request.page
     start = parse_serial(after) if after else None
     if after and start is None:
-        raise BadRequest("after is no serial number")
+        raise BadRequest("after is not a valid serial number")
     wanted = most if limit < 0 else min(limit, most)
     keys = engine.view.list_page(folder, "" if start is None else format_serial_key(start), wanted + 1)
     response = listing([format_serial(int(key, 16)) for key in keys[:wanted]])
     if response is not None and len(keys) > wanted and wanted == most:
         response.warn(
-            f"these are the first {most}: ask for the rest with after={format_serial(int(keys[wanted - 1], 16))}"
+            f"these are the first {most}: request the rest with after={format_serial(int(keys[wanted - 1], 16))}"
         )
     return response
 
@@ -142,7 +142,7 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
     if request.has("name"):
         name = request.fields["name"].lower().rstrip(".")
         if parse_ip_address(name) is None and not is_host(name):
-            raise BadRequest("name is neither a host name nor an address")
+            raise BadRequest("name is neither a host name nor an IP address")
         folder = NAME_INDEX + build_name_prefix(name)
     else:
         after = after or f"{now:010x}"
@@ -178,27 +178,31 @@ def _is_replaced(engine: PKIEngine, certificate: ParsedCertificate, ends: int, l
 
 
 _PAGE: Final[dict[str, Field]] = {
-    "after": Text("List only those with a greater serial number.", query=True),
+    "after": Text("List only certificates with a greater serial number.", query=True),
     "limit": Int("Maximum number of names to list; 0 or less lists all.", default=-1, query=True),
 }
 
 PATHS = (
-    Path("certs", fields=_PAGE, list=list_certificates, help="List the certificates that are stored."),
-    Path("certs/detailed", fields=_PAGE, list=list_details, help="List them with what they say."),
-    Path("certs/revoked", fields=_PAGE, list=list_revoked, help="List the certificates that were revoked."),
+    Path("certs", fields=_PAGE, list=list_certificates, help="List the stored certificates."),
+    Path("certs/detailed", fields=_PAGE, list=list_details, help="List the stored certificates with their details."),
+    Path("certs/revoked", fields=_PAGE, list=list_revoked, help="List the revoked certificates."),
     Path(
         "inventory",
         fields={
-            "name": Text("Only those for this host name, one below it, or this address.", query=True),
-            "ends_before": Text("Only those that end before this time, as 2030-01-31T00:00:00Z.", query=True),
-            "issuer": Text("Only those of this issuer.", query=True),
-            "role": Text("Only those of this role.", query=True),
-            "unreplaced": Bool("Only those whose names no later certificate has.", query=True),
-            "after": Text("Go on where an answer ended: its `after`.", query=True),
-            "limit": Int("At most this many.", default=100, query=True),
+            "name": Text("Only certificates for this host name, its subdomains, or this IP address.", query=True),
+            "ends_before": Text(
+                "Only certificates that expire before this time, such as 2030-01-31T00:00:00Z.", query=True
+            ),
+            "issuer": Text("Only certificates from this issuer.", query=True),
+            "role": Text("Only certificates from this role.", query=True),
+            "unreplaced": Bool(
+                "Only certificates that have not been replaced by a later one for the same names.", query=True
+            ),
+            "after": Text("Cursor to continue from: `after` of the previous response.", query=True),
+            "limit": Int("Maximum number of results.", default=100, query=True),
         },
         read=search,
         answer=responses.INVENTORY,
-        help="Search the certificates that have not ended.",
+        help="Search the unexpired certificates.",
     ),
 )

@@ -358,19 +358,23 @@ _ENTERPRISE_TARGETS: Final[dict[str, Field]] = {
 }
 _OPTIONS: Final[dict[str, Field]] = {
     **_ENTERPRISE_TARGETS,
-    "tidy_cert_store": Bool("Remove certificates that have ended."),
-    "tidy_revoked_certs": Bool("Remove revoked certificates that have ended."),
-    "tidy_expired_issuers": Bool("Remove issuers that have ended, but for the default one."),
-    "tidy_invalid_certs": Bool("Taken for compatibility: nothing invalid is stored."),
-    "tidy_revoked_cert_issuer_associations": Bool("Taken for compatibility: revocations always know their issuer."),
-    "tidy_move_legacy_ca_bundle": Bool("Taken for compatibility: there is no such bundle."),
-    "tidy_acme": Bool("Remove ACME accounts whose certificates have ended. Orders go by themselves."),
-    "safety_buffer": Duration("How long after its end a certificate is removed."),
-    "revoked_safety_buffer": Duration("The same for revoked ones; as the other if not given."),
-    "issuer_safety_buffer": Duration("The same for issuers."),
-    "acme_account_safety_buffer": Duration("How long after its last certificate an ACME account is removed."),
-    "page_size": Int("Taken for compatibility: pages have the size that suits the store."),
-    "pause_duration": Text("Taken for compatibility: other requests always have their turn."),
+    "tidy_cert_store": Bool("Delete expired certificates."),
+    "tidy_revoked_certs": Bool("Delete revoked certificates that have expired."),
+    "tidy_expired_issuers": Bool("Delete expired issuers, except the default one."),
+    "tidy_invalid_certs": Bool("Accepted for compatibility: nothing invalid is stored."),
+    "tidy_revoked_cert_issuer_associations": Bool(
+        "Accepted for compatibility: revocations always record their issuer."
+    ),
+    "tidy_move_legacy_ca_bundle": Bool("Accepted for compatibility: there is no legacy CA bundle."),
+    "tidy_acme": Bool("Delete ACME accounts whose certificates have expired. Orders are deleted automatically."),
+    "safety_buffer": Duration("How long after its expiry a certificate is deleted."),
+    "revoked_safety_buffer": Duration(
+        "How long after its expiry a revoked certificate is deleted. Default: safety_buffer."
+    ),
+    "issuer_safety_buffer": Duration("How long after its expiry an issuer is deleted."),
+    "acme_account_safety_buffer": Duration("How long after its last certificate expires an ACME account is deleted."),
+    "page_size": Int("Accepted for compatibility: the page size is fixed."),
+    "pause_duration": Text("Accepted for compatibility: tidy always yields to other requests."),
     "tidy_revocation_list": Bool("Former name of tidy_revoked_certs.", deprecated=True),
     "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION}."),
     "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION}."),
@@ -378,23 +382,28 @@ _OPTIONS: Final[dict[str, Field]] = {
 }
 _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
     **_OPTIONS,
-    "enabled": Bool("Whether the mount is tidied by itself."),
+    "enabled": Bool("Whether auto-tidy is enabled."),
     "interval_duration": Duration("How often."),
     "min_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
     "max_startup_backoff_duration": Duration(f"Without effect: {_SMALL_STEPS}."),
-    "maintain_stored_certificate_counts": Bool("Taken for compatibility."),
-    "publish_stored_certificate_count_metrics": Bool("Taken for compatibility."),
+    "maintain_stored_certificate_counts": Bool("Accepted for compatibility."),
+    "publish_stored_certificate_count_metrics": Bool("Accepted for compatibility."),
 }
 
 PATHS = (
-    Path("tidy", fields=_OPTIONS, update=handle_tidy, help="Remove what has ended."),
-    Path("tidy-status", read=read_status, answer=responses.TIDY_STATUS, help="Read how far tidying is."),
+    Path("tidy", fields=_OPTIONS, update=handle_tidy, help="Delete expired certificates, issuers and ACME accounts."),
+    Path(
+        "tidy-status",
+        read=read_status,
+        answer=responses.TIDY_STATUS,
+        help="Read the status of the latest tidy operation.",
+    ),
     Path("tidy-cancel", update=cancel, answer=responses.TIDY_STATUS, help="End tidying."),
     Path(
         "config/auto-tidy",
         fields=_AUTO_TIDY_FIELDS,
         read=read_auto_tidy,
         update=write_auto_tidy,
-        help="Read and set what is tidied by itself.",
+        help="Configure auto-tidy.",
     ),
 )

@@ -51,7 +51,7 @@ def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
 
     def value_of(found: re.Match[str]) -> str:
         if not values[found[1]]:
-            raise BadRequest(f"unable to fill in {{{{{found[1]}}}}} of an address: it has no value; see config/cluster")
+            raise BadRequest(f"unable to expand {{{{{found[1]}}}}} in a URL: it has no value; see config/cluster")
         return values[found[1]]
 
     return _TEMPLATE.sub(value_of, text)
@@ -85,7 +85,7 @@ def update_urls(before: CertificateURLs, request: Request, templating: str) -> C
     shown = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
     for name in URL_LIST_NAMES:
         if len(getattr(after, name)) > URLS_MAX:
-            raise BadRequest(f"{name} has more than {URLS_MAX} addresses")
+            raise BadRequest(f"{name} has more than {URLS_MAX} URLs")
         for written, url in zip(getattr(after, name), getattr(shown, name), strict=True):
             if not is_url(url):
                 raise BadRequest(
@@ -134,28 +134,28 @@ def _describe_cluster(cluster: ClusterURLs) -> dict[str, str]:
 
 
 FIELDS: Final[dict[str, Field]] = {
-    "issuing_certificates": StringList("Where the issuer's certificate is."),
-    "crl_distribution_points": StringList("Where its revocation list is."),
-    "delta_crl_distribution_points": StringList("Where the list's latest changes are."),
-    "ocsp_servers": StringList("Who answers questions about one certificate."),
+    "issuing_certificates": StringList("URLs of the issuer's certificate."),
+    "crl_distribution_points": StringList("URLs of the CRL distribution points."),
+    "delta_crl_distribution_points": StringList("URLs of the delta CRL distribution points."),
+    "ocsp_servers": StringList("URLs of the OCSP responders."),
 }
 
 PATHS = (
     Path(
         "config/urls",
-        fields={**FIELDS, "enable_templating": Bool("Whether `{{issuer_id}}` and its like are filled in.")},
+        fields={**FIELDS, "enable_templating": Bool("Whether to expand templates such as `{{issuer_id}}`.")},
         read=read_urls,
         update=write_urls,
-        help="Read and set the addresses that stand in certificates.",
+        help="Configure the URLs that are encoded in certificates.",
     ),
     Path(
         "config/cluster",
         fields={
-            "path": Text("The mount's address from outside, which ACME needs: https://…/v1/pki."),
-            "aia_path": Text("The same for what is fetched without TLS."),
+            "path": Text("External URL of the mount, which ACME requires: https://…/v1/pki."),
+            "aia_path": Text("External URL of the mount for AIA resources, which are fetched without TLS."),
         },
         read=read_cluster,
         update=write_cluster,
-        help="Read and set where the mount is found.",
+        help="Configure the mount's external URLs.",
     ),
 )

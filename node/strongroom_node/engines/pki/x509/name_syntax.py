@@ -55,17 +55,17 @@ def parse_name(text: str) -> ParsedName:
     A wildcard is a single `*` in the first label (RFC 6125, section 6.4.3), and is not allowed in an email address.
     """
     if _CONTROL.search(text):
-        raise NameInvalid("a name has no control characters")
+        raise NameInvalid("a name must not contain control characters")
     _, at, domain = text.lower().rpartition("@")
     if text.count("@") > 1:
-        raise NameInvalid("an email address has one @")
+        raise NameInvalid("an email address must contain exactly one @")
     if "*" not in domain:
         return ParsedName(text, domain, domain if at else "")
     label, _, host = domain.partition(".")
     if domain.count("*") > 1 or "*" in host:
-        raise NameInvalid("a wildcard is one * in the first label")
+        raise NameInvalid("a wildcard must be a single * in the first label")
     if at:
-        raise NameInvalid("an email address has no wildcard")
+        raise NameInvalid("an email address must not contain a wildcard")
     return ParsedName(text, host, wildcard=label)
 
 

@@ -98,7 +98,7 @@ def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
         rdns += encode_rdn(NameOID.COMMON_NAME, (allowed.common_name,))
     if allowed.serial_number:
         if not allowed.serial_number.isprintable():
-            raise BadRequest("the subject cannot be written: serial_number has a control character")
+            raise BadRequest("the subject cannot be encoded: serial_number has a control character")
         rdns += encode_rdn(NameOID.SERIAL_NUMBER, (allowed.serial_number,))
     for user_id in allowed.user_ids:
         rdns += encode_rdn(NameOID.USER_ID, (user_id,))
@@ -181,7 +181,7 @@ def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoi
 def _encode_role(role: Role) -> tuple[bytes, Extensions]:
     """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
     if any(country and not (len(country) == 2 and country.isascii()) for country in role.country):
-        raise BadRequest("the subject cannot be written: country has codes of two letters, such as DE")
+        raise BadRequest("the subject cannot be encoded: country must contain two-letter codes, such as DE")
     rdns = b"".join(encode_rdn(oid, set(getattr(role, field)) - {""}) for field, oid in _SUBJECT.items())
     extensions: Extensions = {}
     if role.basic_constraints_valid_for_non_ca:

@@ -70,7 +70,7 @@ def parse_timestamp(text: str, field: str) -> int:
         shown = text[:64]
         raise IssuanceRejected(
             f'parsing time "{shown}" as "2006-01-02T15:04:05Z07:00": cannot parse "{shown}" as "2006"',
-            f"{field}: a time looks like 2030-01-31T00:00:00Z",
+            f"{field}: a timestamp must look like 2030-01-31T00:00:00Z",
         )
     return seconds
 
@@ -90,7 +90,7 @@ def compute_validity(role: Role, wish: ValidityRequest, limits: ValidityLimits, 
         raise IssuanceRejected(
             f"not_after_bound is set to {role.not_after_bound}. Cannot satisfy request as that would result in "
             f"notAfter of {format_timestamp(ends)} that is beyond the maximum timestamp of {role.not_after_bound}",
-            f"not_after_bound: no certificate ends after {role.not_after_bound}",
+            f"not_after_bound: certificates must expire by {role.not_after_bound}",
         )
     return ValidityPeriod(begins, ends, warnings + backdating)
 
@@ -105,7 +105,7 @@ def _choose_not_before(role: Role, wish: ValidityRequest, now: int) -> tuple[int
     if role.not_before_bound == "forbid":
         raise IssuanceRejected(
             "not_before_bound is set to forbid. not_before cannot be provided.",
-            "not_before_bound: the role says when certificates begin",
+            "not_before_bound: the role forbids setting not_before",
         )
     begins = parse_timestamp(wish.not_before, "not_before")
     if role.not_before_bound == "duration" and begins < now - role.not_before_duration:
@@ -113,7 +113,7 @@ def _choose_not_before(role: Role, wish: ValidityRequest, now: int) -> tuple[int
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of "
             f"{format_timestamp(begins)} that is older than the allowed not_before_duration of "
             f"{format_duration(role.not_before_duration)}",
-            "not_before_bound: a certificate begins at most not_before_duration ago",
+            "not_before_bound: a certificate can be backdated by at most not_before_duration",
         )
     if begins < default and role.not_before_bound == "permit" and not role.allow_backdating:
         warning = (
@@ -130,14 +130,14 @@ def _choose_not_after(
     if wish.not_after and not role.not_after and role.not_after_bound == "forbid":
         raise IssuanceRejected(
             "not_after_bound is set to forbid. not_after cannot be provided.",
-            "not_after_bound: the role says when certificates end",
+            "not_after_bound: the role forbids setting not_after",
         )
     fixed = role.not_after or wish.not_after
     ends = parse_timestamp(fixed, "not_after") if fixed else 0
     if wish.ttl and fixed:
         raise IssuanceRejected(
             "Either ttl or not_after should be provided. Both should not be provided in the same request.",
-            "ttl: it excludes not_after, of the request and of the role",
+            "ttl: it cannot be combined with not_after of the request or the role",
         )
     ttl, longest = wish.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
     warnings: tuple[str, ...] = ()
@@ -149,7 +149,7 @@ def _choose_not_after(
         raise IssuanceRejected(
             "not_after_bound is set to ttl-limited. Cannot satisfy request as that would result in notAfter of "
             f"{format_timestamp(ends)} that is beyond the TTL of {format_duration(ttl)}",
-            "not_after_bound: a certificate lasts no longer than the role's ttl",
+            "not_after_bound: the validity cannot exceed the role's ttl",
         )
     return ends, () if wish.not_after else warnings
 
@@ -165,7 +165,7 @@ def _limit_to_issuer_expiry(ends: int, issuer_ends: int, behavior: str, now: int
     if issuer_ends <= now:
         raise IssuanceRejected(
             f"cannot satisfy request, as the CA certificate has expired at {format_timestamp(issuer_ends)}",
-            "leaf_not_after_behavior: an issuer that has ended signs nothing",
+            "leaf_not_after_behavior: an expired issuer cannot sign",
         )
     if ends <= issuer_ends or behavior == "permit":
         return ends
@@ -174,6 +174,6 @@ def _limit_to_issuer_expiry(ends: int, issuer_ends: int, behavior: str, now: int
     raise IssuanceRejected(
         f"cannot satisfy request, as TTL would result in notAfter of {format_timestamp(ends)} that is beyond the "
         f"expiration of the CA certificate at {format_timestamp(issuer_ends)}",
-        "leaf_not_after_behavior: a certificate that outlives its issuer is refused, unless the issuer says truncate "
-        "or permit",
+        "leaf_not_after_behavior: a certificate cannot outlive its issuer, unless the issuer is set to "
+        "truncate or permit",
     )

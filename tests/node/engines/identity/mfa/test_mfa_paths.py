@@ -94,7 +94,7 @@ async def test_methods_of_services_show_no_keys(identity, kind, given, shown):
         ("pingid", {"settings_file_base64": "aGVsbG8="}, "not in key=value format"),
         ("pingid", settings_file(token=""), "lacks token"),
         ("pingid", settings_file(idp_url="http://idp.example"), "https"),
-        ("pingid", settings_file(use_base64_key="é"), "no base64"),
+        ("pingid", settings_file(use_base64_key="é"), "not valid base64"),
     ],
 )
 async def test_what_no_method_can_be(identity, kind, data, told):

@@ -465,7 +465,7 @@ async def test_a_request_is_good_once_at_its_address_and_for_its_sender(acme, cl
         assert (await client.send(url, forged))[1]["type"].endswith(kind), wrong
     thief = Client(acme, BASE)
     thief.kid = client.kid
-    assert (await thief.post("orders"))[1]["detail"] == "the signature is not of this key"
+    assert (await thief.post("orders"))[1]["detail"] == "the signature does not match the key"
     for body in (
         {},
         {"protected": "!", "payload": "", "signature": "AA"},

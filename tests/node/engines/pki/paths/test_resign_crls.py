@@ -72,12 +72,12 @@ async def test_only_lists_of_the_same_key_are_combined(authority, monkeypatch):
         ({"revoked_certs": "01"}, "list of objects"),
         ({"revoked_certs": [{"serial_number": "xy"}]}, "serial_number from entry 0"),
         ({"revoked_certs": [{"serial_number": "01"}]}, "revocation_time from entry 0"),
-        ({"revoked_certs": [{"serial_number": "01", "revocation_time": 10**20}]}, "entry 0 cannot be written"),
+        ({"revoked_certs": [{"serial_number": "01", "revocation_time": 10**20}]}, "entry 0 cannot be encoded"),
         ({"revoked_certs": [{"serial_number": "01", "revocation_time": -(10**9)}]}, "revocation_time from entry 0"),
         ({"revoked_certs": [{"serial_number": "01", "revocation_time": EARLY}] * 2}, "duplicate serial number: 01"),
         ({"extensions": [{"id": "2.5.29.20", "value": "BQA="}]}, "reserved"),
         ({"extensions": [{"id": "1.2.3", "value": "BQA="}] * 2}, "duplicate extension id"),
-        ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension has an id"),
+        ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension needs an id"),
     ],
 )
 async def test_what_cannot_be_signed_is_refused(authority, fields, reason):

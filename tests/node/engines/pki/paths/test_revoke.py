@@ -389,7 +389,7 @@ async def test_an_issuer_that_is_revoked_while_it_signs_issues_nothing(authority
         return await sign(*args)
 
     monkeypatch.setattr(authority.engine, "run_steps", sign_late)
-    with pytest.raises(BadRequest, match="revoked meanwhile"):
+    with pytest.raises(BadRequest, match="revoked during the request"):
         await authority.request("update", path, {"common_name": "a.test", "csr": csr["csr"]})
 
 
