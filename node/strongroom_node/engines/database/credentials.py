@@ -93,10 +93,10 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
         database, intent, creation, stored, mark, lambda tx: delete_user_entries(tx, role.db_name, [username])
     )
     secret.internal.pop("mark", None)
-    answer = await intent.settle({"password": password, "username": username})
+    response = await intent.settle({"password": password, "username": username})
     if await engine.uses_scram_verifier(database):
         engine.precompute_next_password()
-    return answer
+    return response
 
 
 async def _build_creation(

@@ -60,15 +60,15 @@ class DatabaseEngine(Engine):
     def get_database(self, name: str, *, even_removed: bool = False) -> Database:
         """Return the cached `Database` of a connection. Raises BadRequest for an unknown name."""
         config = self.get_config(name, even_removed=even_removed)
-        known = self._databases.get(name)
-        if known is None or known[0] != _extract_session_config(config):
+        cached = self._databases.get(name)
+        if cached is None or cached[0] != _extract_session_config(config):
             self.evict_connection(name)
-            known = _extract_session_config(config), self.create_database_client(name, config)
-            self._databases[name] = known
-        known[1].config = config
+            cached = _extract_session_config(config), self.create_database_client(name, config)
+            self._databases[name] = cached
+        cached[1].config = config
         if self._is_closed:
             self.evict_connection(name)  # it serves this request and then closes
-        return known[1]
+        return cached[1]
 
     def create_database_client(self, name: str, config: Config) -> Database:
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
@@ -99,8 +99,8 @@ class DatabaseEngine(Engine):
         """Return a password for a new user, and its SCRAM verifier if one was precomputed."""
         is_usual = not (credential_config.get("password_policy") or config.password_policy)
         if is_usual and self._next is not None:
-            made, self._next = self._next, None
-            return made
+            precomputed, self._next = self._next, None
+            return precomputed
         return self.generate_password(credential_config, config), ""
 
     async def uses_scram_verifier(self, database: Database) -> bool:
@@ -147,9 +147,9 @@ class DatabaseEngine(Engine):
 
     def evict_connection(self, name: str) -> None:
         """Evict a connection from the cache and close its session. The next change reconnects."""
-        known = self._databases.pop(name, None)
-        if known is not None:
-            known[1].close()
+        cached = self._databases.pop(name, None)
+        if cached is not None:
+            cached[1].close()
 
     async def close(self) -> None:
         """Close all sessions."""

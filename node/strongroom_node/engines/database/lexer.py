@@ -146,7 +146,7 @@ class _Scanner:
 
     def end_statement(self) -> None:
         """Store the current statement unless it is blank."""
-        if any(not isinstance(piece, str) or piece.strip() for piece in self._pieces):
+        if any(not isinstance(fragment, str) or fragment.strip() for fragment in self._pieces):
             self.statements.append((self._head, tuple(self._pieces)))
         self._pieces, self._head, self._tail = [], "", ""
 
@@ -228,13 +228,13 @@ class _Scanner:
     def _add_content(self, content: str, quote: str, *, has_escapes: bool) -> None:
         """Add the content of a string, with its placeholders."""
         position = 0
-        for found in _PLACEHOLDER.finditer(content):
-            self._add_code(content[position : found.start()])
-            position = found.end()
+        for match in _PLACEHOLDER.finditer(content):
+            self._add_code(content[position : match.start()])
+            position = match.end()
             is_password = self._tail.endswith(("'", '"', "$")) and bool(_PASSWORD_CLAUSE.search(self._tail))
             is_whole = content[position : position + 1] in {"", "'"}
             is_role_password = is_password and is_whole and bool(_ROLE_STATEMENT.search(self._tail))
-            self._pieces.append(Placeholder(found[0][2:-2], quote, has_escapes, is_password, is_role_password))
+            self._pieces.append(Placeholder(match[0][2:-2], quote, has_escapes, is_password, is_role_password))
             self._record_context("?")
         self._add_code(content[position:])
 

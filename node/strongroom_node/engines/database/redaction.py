@@ -25,10 +25,10 @@ def redact_message(message: str, written: str, known: Collection[str], secrets: 
     if near is not None:
         return (message[: near.end(1)] + _truncate_at_value(near[2], written) + near[3])[:CHARACTERS_MAX]
 
-    def shown(found: re.Match[str]) -> str:
-        word = found[1] if found[1] is not None else found[2]
-        mark = found[0][0]
-        return found[0] if word in known or word in written or REDACTED in word else f"{mark}{REDACTED}{mark}"
+    def shown(match: re.Match[str]) -> str:
+        word = match[1] if match[1] is not None else match[2]
+        mark = match[0][0]
+        return match[0] if word in known or word in written or REDACTED in word else f"{mark}{REDACTED}{mark}"
 
     return _QUOTED.sub(shown, message)[:CHARACTERS_MAX]
 

@@ -69,8 +69,8 @@ def _build_role(before: Role | None, request: Request) -> Role:
 
 def describe_role(role: Role) -> dict[str, Any]:
     """Describe a role for a read response."""
-    shown = msgspec.structs.asdict(role)
-    return {name: value for name, value in shown.items() if value or name not in {"credential_config", "reassign_to"}}
+    data = msgspec.structs.asdict(role)
+    return {name: value for name, value in data.items() if value or name not in {"credential_config", "reassign_to"}}
 
 
 class RoleNotAllowed(BadRequest):

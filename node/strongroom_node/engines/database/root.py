@@ -83,9 +83,9 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATE.name, name, at, name)
         await tx.commit()
-    given, next_password = config.root.given, config.root.next
-    shown = {"username": given.username, "password": given.password}
-    return Response(data={**shown, "next_password": next_password} if next_password else shown)
+    account, next_password = config.root.given, config.root.next
+    data = {"username": account.username, "password": account.password}
+    return Response(data={**data, "next_password": next_password} if next_password else data)
 
 
 ROTATE: Final = TaskType("rotate-root", _run_scheduled_rotation)

@@ -55,38 +55,42 @@ class Statement:
     @property
     def text(self) -> str:
         """Return the operator's text without the placeholders."""
-        return " ".join(piece for piece in _flatten(self.pieces) if isinstance(piece, str))
+        return " ".join(fragment for fragment in _flatten(self.pieces) if isinstance(fragment, str))
 
     @property
     def placeholders(self) -> list[Placeholder]:
         """Return the placeholders outside comments, including unknown ones."""
-        return [piece for piece in _flatten(self.pieces) if isinstance(piece, Placeholder)]
+        return [fragment for fragment in _flatten(self.pieces) if isinstance(fragment, Placeholder)]
 
     def fill(self, values: Mapping[str, str], verifier: str = "") -> str:
         """Return the statement with its values. A `verifier` replaces the password where a role's password is set.
 
         Raises StatementInvalid.
         """
-        return "".join(self._render(piece, values, verifier) for piece in self.pieces)
+        return "".join(self._render(fragment, values, verifier) for fragment in self.pieces)
 
-    def _render(self, piece: Fragment, values: Mapping[str, str], verifier: str) -> str:
-        if isinstance(piece, str):
-            return piece
-        if isinstance(piece, DollarQuoted):
-            body = "".join(self._render(inner, values, verifier) for inner in piece.pieces)
-            if (body + piece.tag).index(piece.tag) < len(body):
-                raise StatementInvalid(f"a value inside {piece.tag} contains this delimiter: use a longer tag")
-            return piece.tag + body + piece.tag
-        written = f"{{{{{piece.name}}}}}"
-        if piece.name not in PLACEHOLDERS:
-            if piece.is_password:
+    def _render(self, fragment: Fragment, values: Mapping[str, str], verifier: str) -> str:
+        if isinstance(fragment, str):
+            return fragment
+        if isinstance(fragment, DollarQuoted):
+            body = "".join(self._render(inner, values, verifier) for inner in fragment.pieces)
+            if (body + fragment.tag).index(fragment.tag) < len(body):
+                raise StatementInvalid(f"a value inside {fragment.tag} contains this delimiter: use a longer tag")
+            return fragment.tag + body + fragment.tag
+        written = f"{{{{{fragment.name}}}}}"
+        if fragment.name not in PLACEHOLDERS:
+            if fragment.is_password:
                 raise StatementInvalid(f"the unknown placeholder {written} would be the password: use {{{{password}}}}")
             return written  # such as an array literal
-        if piece.name not in values:
+        if fragment.name not in values:
             raise StatementInvalid(f"{written} is not available in this type of statement")
-        if verifier and piece.name == "password" and (piece.is_role_password or _USER_COMMAND.match(self.command)):
-            return self._escape(verifier, piece)
-        return self._escape(values[piece.name], piece)
+        if (
+            verifier
+            and fragment.name == "password"
+            and (fragment.is_role_password or _USER_COMMAND.match(self.command))
+        ):
+            return self._escape(verifier, fragment)
+        return self._escape(values[fragment.name], fragment)
 
     def _escape(self, value: str, placeholder: Placeholder) -> str:
         if placeholder.quote == "$":
@@ -98,12 +102,12 @@ class Statement:
         return value if _PLAIN.fullmatch(value) else quote_sql(value, self.dialect.identifier_quote)
 
 
-def _flatten(pieces: Sequence[Fragment]) -> Iterator[str | Placeholder]:
-    for piece in pieces:
-        if isinstance(piece, DollarQuoted):
-            yield from (piece.tag, *_flatten(piece.pieces), piece.tag)
+def _flatten(fragments: Sequence[Fragment]) -> Iterator[str | Placeholder]:
+    for fragment in fragments:
+        if isinstance(fragment, DollarQuoted):
+            yield from (fragment.tag, *_flatten(fragment.pieces), fragment.tag)
         else:
-            yield piece
+            yield fragment
 
 
 def quote_sql(value: str, quote: str) -> str:
@@ -124,10 +128,10 @@ def parse_statements(texts: Sequence[str], dialect: Dialect) -> tuple[Statement,
 @lru_cache(maxsize=256)
 def _parse(texts: tuple[str, ...], dialect: Dialect) -> tuple[Statement, ...]:
     return tuple(
-        Statement(dialect, "".join(f"{word} " for word in re.findall(r"\w+", head.upper())[:3]), pieces)
+        Statement(dialect, "".join(f"{word} " for word in re.findall(r"\w+", head.upper())[:3]), fragments)
         for text in texts
         for sql in _decode(text)
-        for head, pieces in split_statements(sql, dialect)
+        for head, fragments in split_statements(sql, dialect)
     )
 
 

@@ -109,9 +109,9 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
         begins = is_new and not (may_skip and skips)
         if is_new:
-            given = Account(username=role.username, password="" if begins else request.get("password", ""))
+            account = Account(username=role.username, password="" if begins else request.get("password", ""))
             other = Account(username=role.second_username) if role.second_username else None
-            role = replace(role, passwords=Passwords(given=given, other=other, changed_at=0.0 if begins else now))
+            role = replace(role, passwords=Passwords(given=account, other=other, changed_at=0.0 if begins else now))
         STATIC.put(tx, name, before, role)
         at = now + REQUEST_TIMEOUT_SECONDS if begins else _compute_rotation_after_write(role, now)
         engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
@@ -135,10 +135,10 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
     names = role.username, role.second_username
     try:
         async with database.open_change() as ask:
-            found = await ask("list", lambda session: session.list_memberships(names))
+            memberships = await ask("list", lambda session: session.list_memberships(names))
     except RequestError:
         return ""  # the role is stored, so the request has succeeded
-    first, second = ({group for user, group in found if user == name} for name in names)
+    first, second = ({group for user, group in memberships if user == name} for name in names)
     if first == second:
         return ""
     groups = ", ".join(sorted(first ^ second)[:GROUPS_LISTED_MAX])
@@ -285,9 +285,9 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     require_allowed(STATIC.key(request), engine.get_config(role.db_name))
     if not role.passwords.given.password and (role.passwords.next or not role.passwords.changed_at):
         raise Unavailable("the first password of this role is not set yet")
-    given, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
+    account, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
     ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
-    data = {"username": given.username, "password": given.password, "ttl": int(ttl), **_describe_rotation(role)}
+    data = {"username": account.username, "password": account.password, "ttl": int(ttl), **_describe_rotation(role)}
     if not role.passwords.next or role.passwords.refusals or role.passwords.other is not None:
         return Response(data=data)
     warning = "the password is being rotated: if it is rejected, use next_password or read again"

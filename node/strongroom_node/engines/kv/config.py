@@ -61,11 +61,11 @@ _COMMANDS: Final = {
 async def warn_missing_prefix(_engine: KVEngine, request: Request) -> Response | None:
     """Respond with a 404 and a warning that this mount is versioned."""
     command = _COMMANDS.get(request.operation, "get")
-    told = (
+    warning = (
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. "
         f"If using the Vault CLI, use 'vault kv {command}' for this operation."
     )
-    return Response(warnings=[told], missing=True)
+    return Response(warnings=[warning], missing=True)
 
 
 PATHS = (

@@ -13,10 +13,10 @@ _FAILED: Final = "custom_metadata validation failed"
 _TEXT = Text()
 
 
-def stringify_values(given: dict[str, Any]) -> dict[str, str]:
+def stringify_values(values: dict[str, Any]) -> dict[str, str]:
     """Convert the map's scalar values to strings. Raises BadRequest if a value is a map or a list."""
     try:
-        return {name: "" if value is None else str(_TEXT.coerce(value)) for name, value in given.items()}
+        return {name: "" if value is None else str(_TEXT.coerce(value)) for name, value in values.items()}
     except FieldInvalid as error:
         raise BadRequest(f"{_FAILED}: {error}") from error
 
@@ -33,8 +33,8 @@ def validate(custom: dict[str, str]) -> dict[str, str]:
 
 def apply_patch(before: dict[str, str] | None, patch: dict[str, Any]) -> dict[str, str]:
     """Apply a merge patch to the map; null removes a key."""
-    kept = {name: value for name, value in (before or {}).items() if name not in patch}
-    return {**kept, **stringify_values({name: value for name, value in patch.items() if value is not None})}
+    unchanged = {name: value for name, value in (before or {}).items() if name not in patch}
+    return {**unchanged, **stringify_values({name: value for name, value in patch.items() if value is not None})}
 
 
 def _list_violations(name: str, value: str) -> list[str]:

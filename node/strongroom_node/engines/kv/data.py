@@ -172,8 +172,8 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
     secret = engine.get_secret(request.fields["path"])
     if secret is None:
         raise NotFound
-    folder = f"{VERSIONS}{secret.id}/"
-    numbers = [int(key.removeprefix(folder)) for key in list_written_keys(engine, request) if key.startswith(folder)]
+    prefix = f"{VERSIONS}{secret.id}/"
+    numbers = [int(key.removeprefix(prefix)) for key in list_written_keys(engine, request) if key.startswith(prefix)]
     version = secret.get_version(max(numbers, default=0))  # the others were trimmed
     if version is None:
         raise NotFound

@@ -121,8 +121,8 @@ def build_v1_record_key(_engine: KVEngine, names: Mapping[str, str]) -> str | No
     return _build_record_key(UNVERSIONED, names["path"])
 
 
-def _build_record_key(folder: str, path: str) -> str | None:
-    return folder + path if path and not path.endswith("/") else None
+def _build_record_key(prefix: str, path: str) -> str | None:
+    return prefix + path if path and not path.endswith("/") else None
 
 
 LIST_FIELDS: Final[dict[str, Field]] = {

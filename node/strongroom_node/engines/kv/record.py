@@ -143,11 +143,11 @@ def add_version(config: Config, secret: SecretMetadata, now: int, author: Author
     """Add a version. Return the new record, and the numbers of the versions that this trims."""
     authors, author_key = _intern_author(secret, author)
     versions = (*secret.versions, SecretVersion(now, compute_deletion_time(config, secret, now), False, author_key))
-    current, oldest, kept = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
+    current, oldest, max_versions = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
     first = current - len(versions) + 1
     trimmed = range(first, first)
-    if current - oldest >= kept:
-        oldest = current - kept + 1
+    if current - oldest >= max_versions:
+        oldest = current - max_versions + 1
         trimmed = range(first, max(first, oldest))
         versions = versions[len(trimmed) :]
     changed = msgspec.structs.replace(

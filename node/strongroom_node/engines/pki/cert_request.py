@@ -65,7 +65,7 @@ def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
     """Parse and verify a CSR in PEM, in a thread if it is large. Raises BadRequest."""
     steps = parse_csr(text)
     is_large = len(text) > _INLINE_CSR_CHARACTERS_MAX
-    return engine.system.run_blocking(run_unbatched, steps) if is_large else engine.together.run_steps(steps)
+    return engine.system.run_blocking(run_unbatched, steps) if is_large else engine.batch_scheduler.run_steps(steps)
 
 
 def collect_names(

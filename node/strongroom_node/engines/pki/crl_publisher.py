@@ -119,8 +119,8 @@ def get_revocation_signer(engine: PKIEngine, name: str, usage: str) -> Revocatio
 
 def find_revocation_signer(engine: PKIEngine, authority: str, usage: str = CRL_SIGNING) -> RevocationSigner | None:
     """Find a signer for `usage` among a CA's issuers, preferring the default issuer."""
-    known = engine.get_issuer_directory()
-    for name in sorted(known.names, key=lambda name: name != known.default):
+    directory = engine.get_issuer_directory()
+    for name in sorted(directory.names, key=lambda name: name != directory.default):
         issuer = engine.get_issuer(name)
         if issuer.ca_id == authority and issuer.stored.key and usage in issuer.stored.usage:
             return get_revocation_signer(engine, name, usage)
@@ -129,8 +129,8 @@ def find_revocation_signer(engine: PKIEngine, authority: str, usage: str = CRL_S
 
 def map_cas_to_issuers(engine: PKIEngine) -> dict[str, LoadedIssuer]:
     """Map each CA whose key is in the mount to one of its issuers."""
-    found = (engine.get_issuer(name) for name in engine.get_issuer_directory().names)
-    return {issuer.ca_id: issuer for issuer in found if issuer.stored.key}
+    issuers = (engine.get_issuer(name) for name in engine.get_issuer_directory().names)
+    return {issuer.ca_id: issuer for issuer in issuers if issuer.stored.key}
 
 
 # --- building CRLs
@@ -164,16 +164,16 @@ async def publish_crl(engine: PKIEngine, authority: str) -> None:
 
 async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
-    folder, config, now = f"{CRLS}{authority}/", engine.get_crl_config(), engine.now()
+    prefix, config, now = f"{CRLS}{authority}/", engine.get_crl_config(), engine.now()
     before = load_crl_head(engine, authority)
-    waiting = [] if config.disable else engine.view.walk(folder + "new", limit=PENDING_ENTRIES_MAX)
+    waiting = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
     taken = _select_first_weeks(waiting)
     changed, sizes = _append_entries(engine, authority, before, taken)
     over = _find_expired_weeks(before) - {name.partition("/")[0] for name in taken}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in over)
     number = _compute_next_crl_number(engine, authority, before)
-    ends = now + int(parse_duration(config.expiry))
-    frame = await engine.run(lister.signer.private, build_frame, lister.signer, lister.way, number, (now, ends))
+    next_update = now + int(parse_duration(config.expiry))
+    frame = await engine.run(lister.signer.private, build_frame, lister.signer, lister.way, number, (now, next_update))
     length = 0 if config.disable else sum(size for _, size in parts)
     signing = IncrementalSigner(lister.signer, lister.way)
     signing.update(encode_tbs_prefix(frame, length))
@@ -185,23 +185,23 @@ async def _try_rebuild_crl(engine: PKIEngine, authority: str, lister: Revocation
     signature = await engine.run(lister.signer.private, signing.sign)
     start, end = encode_crl_envelope(frame, length, signature)
     head = CRLHead(
-        number=number, made=now, ends=ends, opening=start, closing=end, parts=parts, is_disabled=config.disable
+        number=number, made=now, ends=next_update, opening=start, closing=end, parts=parts, is_disabled=config.disable
     )
     delta = await _sign_empty_delta(engine, lister, head) if config.enable_delta else None
     with engine.view.transaction() as tx:
-        if tx.get_checked(folder + "head", records.decode_head) != before:
+        if tx.get_checked(prefix + "head", records.decode_head) != before:
             return None
         for key, content in changed.items():
-            tx.put(f"{folder}part/{key}", content)
+            tx.put(f"{prefix}part/{key}", content)
         for key in taken:
-            tx.delete(f"{folder}new/{key}")
+            tx.delete(f"{prefix}new/{key}")
         for key in sizes.keys() - dict(parts).keys():
-            tx.delete(f"{folder}part/{key}")
-        tx.put(folder + "head", records.encode(head))
+            tx.delete(f"{prefix}part/{key}")
+        tx.put(prefix + "head", records.encode(head))
         if delta is not None:
-            tx.put(folder + "delta", records.encode(delta))
+            tx.put(prefix + "delta", records.encode(delta))
         else:
-            tx.delete(folder + "delta")
+            tx.delete(prefix + "delta")
     await tx.commit()
     return len(taken) == len(waiting) < PENDING_ENTRIES_MAX
 
@@ -256,19 +256,19 @@ def _append_entries(
 async def publish_delta_crl(engine: PKIEngine, authority: str) -> None:
     """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
     async with engine.publishing:  # concurrent delta CRLs would get the same number
-        folder, now = f"{CRLS}{authority}/", engine.now()
+        prefix, now = f"{CRLS}{authority}/", engine.now()
         head, lister = load_crl_head(engine, authority), find_revocation_signer(engine, authority)
-        names = engine.view.walk(folder + "new", limit=DELTA_ENTRIES_MAX)
+        names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
         if head is None or lister is None or len(names) >= DELTA_ENTRIES_MAX:
             await publish_crl(engine, authority)
             return
         number = _compute_next_crl_number(engine, authority, head)
-        entries = tuple(engine.view.get(f"{folder}new/{name}") or b"" for name in names)
+        entries = tuple(engine.view.get(f"{prefix}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
         delta = await engine.run(lister.signer.private, _sign_delta, lister, head.number, number, validity, entries)
         with engine.view.transaction() as tx:
-            if tx.get_checked(folder + "head", records.decode_head) == head:
-                tx.put(folder + "delta", records.encode(delta))
+            if tx.get_checked(prefix + "head", records.decode_head) == head:
+                tx.put(prefix + "delta", records.encode(delta))
         await tx.commit()
 
 

@@ -149,8 +149,8 @@ class PKIEngine(Engine):
         """Initialize the caches, and the lock that lets concurrent revocations share one CRL rebuild."""
         super().__init__(context)
         self.publishing = asyncio.Lock()
-        self.together = BatchScheduler()
-        self.answers: dict[bytes, Any] = {}
+        self.batch_scheduler = BatchScheduler()
+        self.ocsp_cache: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
         self.empty_deltas: dict[str, tuple[CRLHead, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
@@ -221,7 +221,11 @@ class PKIEngine(Engine):
 
     def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
         """Run steps that use a key: in a thread for RSA, otherwise interleaved with those of other requests."""
-        return self.system.run_blocking(run_unbatched, steps) if is_slow_key(key) else self.together.run_steps(steps)
+        return (
+            self.system.run_blocking(run_unbatched, steps)
+            if is_slow_key(key)
+            else self.batch_scheduler.run_steps(steps)
+        )
 
     def run(self, key: object, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run a single function that uses a key, scheduled as in `run_steps`."""
@@ -239,19 +243,19 @@ def load_directory(store: StorageView | Transaction, path: str) -> NameDirectory
 
 def load_issuer(store: StorageView | Transaction, name: str) -> LoadedIssuer:
     """Load the issuer with this ID. Raises BadRequest."""
-    found = store.get_checked(ISSUERS + name, LoadedIssuer)
-    if found is None:
+    issuer = store.get_checked(ISSUERS + name, LoadedIssuer)
+    if issuer is None:
         raise BadRequest(f"unable to find PKI issuer for reference: {name}")
-    return found
+    return issuer
 
 
-def find_issuer(known: NameDirectory, reference: str) -> str:
+def find_issuer(directory: NameDirectory, reference: str) -> str:
     """Resolve an issuer reference to its ID; an empty reference means the default. Raises BadRequest."""
-    found = known.find(reference or "default")
-    if found is None:
+    issuer_id = directory.find(reference or "default")
+    if issuer_id is None:
         if reference in {"", "default"}:
             raise BadRequest(
                 "could not fetch the CA certificate (was one set?): no default issuer currently configured"
             )
         raise BadRequest(f"unable to find PKI issuer for reference: {reference[:64]}")
-    return found
+    return issuer_id

@@ -32,25 +32,29 @@ def format_chain(engine: PKIEngine, issuer: LoadedIssuer) -> list[str]:
     return format_certificates(engine.get_chain(issuer))
 
 
-def format_certificates(way: Sequence[LoadedIssuer], *, without_roots: bool = False) -> list[str]:
+def format_certificates(issuers: Sequence[LoadedIssuer], *, without_roots: bool = False) -> list[str]:
     """Return the certificates of the issuers in PEM, optionally without roots."""
-    return [each.pem for each in way if not (without_roots and each.certificate.subject == each.certificate.issuer)]
+    return [each.pem for each in issuers if not (without_roots and each.certificate.subject == each.certificate.issuer)]
 
 
-def build_certificate_data(made: IssuedCertificate, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
+def build_certificate_data(issued: IssuedCertificate, issuing: str, chain: Sequence[str], form: str) -> dict[str, Any]:
     """Build the response data for a certificate, its issuer and its chain.
 
     With `pem_bundle`, the chain is also appended to `certificate`.
     """
-    own = encode_pem("CERTIFICATE", made.der)
+    leaf_pem = encode_pem("CERTIFICATE", issued.der)
     if form == "der":
-        own, issuing, chain = strip_pem_armor(own), strip_pem_armor(issuing), [strip_pem_armor(text) for text in chain]
+        leaf_pem, issuing, chain = (
+            strip_pem_armor(leaf_pem),
+            strip_pem_armor(issuing),
+            [strip_pem_armor(text) for text in chain],
+        )
     return {
-        "certificate": "\n".join([own, *chain]) if form == "pem_bundle" else own,
+        "certificate": "\n".join([leaf_pem, *chain]) if form == "pem_bundle" else leaf_pem,
         "issuing_ca": issuing,
         **({"ca_chain": list(chain)} if chain else {}),
-        "serial_number": format_serial(made.serial),
-        "expiration": made.ends,
+        "serial_number": format_serial(issued.serial),
+        "expiration": issued.ends,
     }
 
 

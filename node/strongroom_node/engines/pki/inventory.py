@@ -50,13 +50,13 @@ def build_name_prefix(name: str) -> str:
 
 
 def build_storage_entries(
-    made: IssuedCertificate, issuer: str, names: Iterable[str], role: str = "", requester: str = ""
+    issued: IssuedCertificate, issuer: str, names: Iterable[str], role: str = "", requester: str = ""
 ) -> StorageEntries:
     """Build a certificate's record and its index entries, including one for each of `names`."""
-    stored = records.StoredCertificate(certificate=made.der, issuer=issuer, role=role, requester=requester)
-    serial = format_serial_key(made.serial)
+    stored = records.StoredCertificate(certificate=issued.der, issuer=issuer, role=role, requester=requester)
+    serial = format_serial_key(issued.serial)
     return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(
-        build_index_keys(made.ends, serial, names), b""
+        build_index_keys(issued.ends, serial, names), b""
     )
 
 
@@ -66,12 +66,12 @@ def put_certificate(tx: Transaction, entries: StorageEntries) -> None:
         tx.put(path, value)
 
 
-def delete_certificate(tx: Transaction, ends: int, serial: str) -> None:
+def delete_certificate(tx: Transaction, not_after: int, serial: str) -> None:
     """Delete a certificate and its index entries."""
     packed = tx.get(CERTIFICATES + serial)
     names: Iterable[str] = ()
     if packed is not None:
         names = extract_indexed_names(ParsedCertificate(records.decode_certificate(packed).certificate))
         tx.delete(CERTIFICATES + serial)
-    for key in build_index_keys(ends, serial, names):
+    for key in build_index_keys(not_after, serial, names):
         tx.delete(key)

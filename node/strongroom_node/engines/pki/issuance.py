@@ -63,12 +63,12 @@ async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "de
 
 
 async def evaluate_role(
-    engine: PKIEngine, role: Role, asked: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
+    engine: PKIEngine, role: Role, cert_request: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
 ) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Call `decide`, in a thread if there are many names or patterns to compare."""
-    if is_expensive(role, asked):
-        return await engine.system.run_blocking(evaluate_request, role, asked, display_name, limits, now)
-    return evaluate_request(role, asked, display_name, limits, now)
+    if is_expensive(role, cert_request):
+        return await engine.system.run_blocking(evaluate_request, role, cert_request, display_name, limits, now)
+    return evaluate_request(role, cert_request, display_name, limits, now)
 
 
 def sign_certificate(
@@ -88,22 +88,22 @@ def sign_certificate(
     """
     contents = build_leaf_template(role, allowed, by.addresses, verbatim)
     yield
-    way = RSASignatureOptions(role.signature_bits, role.use_pss)
-    made = yield from by.signer.sign_certificate(contents, generate_serial(by.now), key, way)
+    options = RSASignatureOptions(role.signature_bits, role.use_pss)
+    issued = yield from by.signer.sign_certificate(contents, generate_serial(by.now), key, options)
     if role.no_store:
-        return made, None
+        return issued, None
     found = (
         normalize_index_names(allowed.hosts, allowed.addresses)
         if verbatim is None
-        else extract_indexed_names(ParsedCertificate(made.der))
+        else extract_indexed_names(ParsedCertificate(issued.der))
     )
-    entries = build_storage_entries(made, by.name, found, *names)
+    entries = build_storage_entries(issued, by.name, found, *names)
 
     def store(tx: Transaction) -> None:
         require_unrevoked_issuer(tx, by.name)
         put_certificate(tx, entries)
 
-    return made, store
+    return issued, store
 
 
 def require_unrevoked_issuer(tx: Transaction, issuer: str) -> None:

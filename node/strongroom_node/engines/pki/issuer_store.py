@@ -38,7 +38,7 @@ NO_CRL_SIGN: Final = (
 )
 
 
-def check_name(known: NameDirectory, path: str, name: str, own: str = "") -> str:
+def check_name(directory: NameDirectory, path: str, name: str, own_id: str = "") -> str:
     """Validate the name of a key or an issuer and return it. Raise BadRequest if it is invalid or in use."""
     if not name:
         return name
@@ -47,7 +47,7 @@ def check_name(known: NameDirectory, path: str, name: str, own: str = "") -> str
         raise BadRequest(f"reserved keyword 'default' can not be used as {what} name")
     if not is_name(name):
         raise BadRequest(f"{what} name contained invalid characters: letters, digits, `_`, and `.` and `-` inside")
-    if known.find(name) not in {None, own}:
+    if directory.find(name) not in {None, own_id}:
         raise BadRequest(f"{what} name already in use")
     return name
 
@@ -59,23 +59,25 @@ def put_name(tx: Transaction, path: str, entry_id: str, name: str) -> NameDirect
 
 def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> NameDirectory:
     """Add entries to a directory, or rename them. The first becomes the default if there is none."""
-    known = load_directory(tx, path)
-    if len(known.names.keys() | names.keys()) > ISSUERS_MAX:
+    directory = load_directory(tx, path)
+    if len(directory.names.keys() | names.keys()) > ISSUERS_MAX:
         raise BadRequest(f"a mount can have at most {ISSUERS_MAX} {_WHAT[path]}s")
     for entry_id, name in names.items():
-        check_name(known, path, name, entry_id)
-    known = msgspec.structs.replace(known, names={**known.names, **names}, default=known.default or next(iter(names)))
-    tx.put(path, records.encode(known))
-    return known
+        check_name(directory, path, name, entry_id)
+    directory = msgspec.structs.replace(
+        directory, names={**directory.names, **names}, default=directory.default or next(iter(names))
+    )
+    tx.put(path, records.encode(directory))
+    return directory
 
 
-def remove_from_directory(tx: Transaction, path: str, found: str) -> bool:
+def remove_from_directory(tx: Transaction, path: str, record_id: str) -> bool:
     """Remove a key or an issuer from its directory. If it was the default, clear the default and return True."""
-    known = load_directory(tx, path)
-    was_default = known.default == found
-    names = {other: name for other, name in known.names.items() if other != found}
-    default = "" if was_default else known.default
-    tx.put(path, records.encode(msgspec.structs.replace(known, names=names, default=default)))
+    directory = load_directory(tx, path)
+    was_default = directory.default == record_id
+    names = {other: name for other, name in directory.names.items() if other != record_id}
+    default = "" if was_default else directory.default
+    tx.put(path, records.encode(msgspec.structs.replace(directory, names=names, default=default)))
     return was_default
 
 
@@ -129,14 +131,14 @@ def _update_default(tx: Transaction, signing: Sequence[str], *, are_new: bool) -
 
     A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
     """
-    known = load_directory(tx, ISSUER_DIRECTORY)
-    if signing and are_new and known.follows_latest:
+    directory = load_directory(tx, ISSUER_DIRECTORY)
+    if signing and are_new and directory.follows_latest:
         default = signing[-1]
-    elif signing and not (known.default and load_issuer(tx, known.default).stored.key):
+    elif signing and not (directory.default and load_issuer(tx, directory.default).stored.key):
         default = signing[0]
     else:
         return
-    tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(known, default=default)))
+    tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(directory, default=default)))
 
 
 def add_issuer(

@@ -110,7 +110,7 @@ class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
             return self.default or None
         if reference in self.names:
             return reference
-        return next((found for found, name in self.names.items() if name and name == reference), None)
+        return next((record_id for record_id, name in self.names.items() if name and name == reference), None)
 
     def list_ids(self, after: str, limit: int) -> list[str]:
         """Return the sorted IDs that are greater than `after`, at most `limit` of them (-1: all)."""

@@ -118,13 +118,13 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def evaluate_request(
-    role: Role, asked: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
+    role: Role, request: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
 ) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Evaluate a request against a role, and return what to issue or every reason for rejecting the request.
 
     The role's templates must already be expanded. `display_name` is the display name of the caller's token.
     """
-    if _exceeds_name_limits(asked):
+    if _exceeds_name_limits(request):
         return (_TOO_MANY,)
     judged: dict[str, str] = {}
 
@@ -133,40 +133,40 @@ def evaluate_request(
             judged[name] = find_violated_rule(role, name, display_name)
         return judged[name]
 
-    wanted, warnings, malformed = _classify_names(role, asked, rule_against)
+    candidate, warnings, malformed = _classify_names(role, request, rule_against)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
-    refusals = [] if asked.key is None else list(_check_key(role, asked.key))
-    if not asked.common_name and role.require_cn:
+    refusals = [] if request.key is None else list(_check_key(role, request.key))
+    if not request.common_name and role.require_cn:
         refusals.append(_NO_COMMON_NAME)
     refusals += malformed
-    if asked.common_name:
-        refusals += _check_common_name(role, asked.common_name, rule_against)
-    if asked.serial_number:
-        refusals += _check_serial_number(role, asked.serial_number)
-    refusals += _check_names("subject alternate name", wanted.hosts, rule_against)
-    if wanted.emails or asked.others or wanted.addresses or asked.uris:
+    if request.common_name:
+        refusals += _check_common_name(role, request.common_name, rule_against)
+    if request.serial_number:
+        refusals += _check_serial_number(role, request.serial_number)
+    refusals += _check_names("subject alternate name", candidate.hosts, rule_against)
+    if candidate.emails or request.others or candidate.addresses or request.uris:
         refusals += _check_names(
-            "email address", wanted.emails, lambda name: rule_against(name) or _check_mailbox(name)
+            "email address", candidate.emails, lambda name: rule_against(name) or _check_mailbox(name)
         )
-        refusals += _check_other_sans(role, asked.others)
-        refusals += _check_ip_sans(role, wanted.addresses, asked.source)
-        refusals += _check_uri_sans(role, asked)
+        refusals += _check_other_sans(role, request.others)
+        refusals += _check_ip_sans(role, candidate.addresses, request.source)
+        refusals += _check_uri_sans(role, request)
     times = _NO_TIME
     try:
-        times = compute_validity(role, asked.times, limits, now)
+        times = compute_validity(role, request.times, limits, now)
     except IssuanceRejected as refused:
         refusals.append(refused.refusal)
-    refusals += _check_user_ids(role, asked.user_ids)
-    refusals += _check_fixed_limits(asked, wanted, times)
+    refusals += _check_user_ids(role, request.user_ids)
+    refusals += _check_fixed_limits(request, candidate, times)
     if refusals:
         return tuple(refusals)
-    others = tuple(map(parse_other_san, asked.others))
-    return msgspec.structs.replace(wanted, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
+    others = tuple(map(parse_other_san, request.others))
+    return msgspec.structs.replace(candidate, others=others, lifetime=times, warnings=(*times.warnings, *warnings))
 
 
-def is_expensive(role: Role, asked: CertificateRequest) -> bool:
+def is_expensive(role: Role, request: CertificateRequest) -> bool:
     """Return whether `evaluate_request` may take more than a few milliseconds, and so belongs in a thread."""
-    names = (asked.common_name, *asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
+    names = (request.common_name, *request.names, *request.others, *request.addresses, *request.uris, *request.user_ids)
     text = "".join(names)
     patterns = (
         len(role.allowed_domains)
@@ -181,52 +181,52 @@ def is_expensive(role: Role, asked: CertificateRequest) -> bool:
     return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
 
 
-def _exceeds_name_limits(asked: CertificateRequest) -> bool:
+def _exceeds_name_limits(request: CertificateRequest) -> bool:
     """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
-    names = (*asked.names, *asked.others, *asked.addresses, *asked.uris, *asked.user_ids)
-    characters = len(asked.common_name) + len(asked.serial_number) + sum(map(len, names))
+    names = (*request.names, *request.others, *request.addresses, *request.uris, *request.user_ids)
+    characters = len(request.common_name) + len(request.serial_number) + sum(map(len, names))
     return len(names) > NAMES_MAX or characters > REQUEST_CHARACTERS_MAX
 
 
 def _classify_names(
-    role: Role, asked: CertificateRequest, rule_against: Callable[[str], str]
+    role: Role, request: CertificateRequest, rule_against: Callable[[str], str]
 ) -> tuple[ApprovedRequest, list[str], list[RuleViolation]]:
     """Sort the requested names, the common name included, by SAN type. Also return warnings and syntax errors."""
     warnings: list[str] = []
     refusals: list[RuleViolation] = []
-    hosts, emails, addresses = [], [], [canonicalize_ip_address(text) or text for text in asked.addresses]
-    common = [(asked.common_name, True)] if asked.common_name and not asked.exclude_common_name else []
-    others = [(name, False) for name in asked.names]
-    for name, is_common in [*others, *common] if asked.source == "CSR" else [*common, *others]:
+    hosts, emails, addresses = [], [], [canonicalize_ip_address(text) or text for text in request.addresses]
+    common = [(request.common_name, True)] if request.common_name and not request.exclude_common_name else []
+    others = [(name, False) for name in request.names]
+    for name, is_common in [*others, *common] if request.source == "CSR" else [*common, *others]:
         if "@" in name:
             is_free_text = is_common and role.cn_validations == ("disabled",) and " " in name
             if not is_free_text:
                 emails.append(name)
         elif is_common and (address := canonicalize_ip_address(name)):
             addresses.append(address)
-        elif not is_common and asked.source == "CSR":
+        elif not is_common and request.source == "CSR":
             hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
                 hosts.append(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
             except IssuanceRejected as refused:
                 refusals.append(refused.refusal)
-    common_name = asked.common_name
-    if not asked.keeps_subject:
+    common_name = request.common_name
+    if not request.keeps_subject:
         if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
             warnings.append(f"{_TOO_LONG}, so it appears only in the SANs")
             common_name = ""
-        if asked.unsupported:
-            types = ", ".join(asked.unsupported)
+        if request.unsupported:
+            types = ", ".join(request.unsupported)
             warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
     classified = ApprovedRequest(
         common_name=common_name,
-        serial_number=asked.serial_number,
+        serial_number=request.serial_number,
         hosts=tuple(dict.fromkeys(filter(None, hosts))),
         emails=tuple(dict.fromkeys(emails)),
         addresses=tuple(dict.fromkeys(addresses)),
-        uris=asked.uris,
-        user_ids=asked.user_ids,
+        uris=request.uris,
+        user_ids=request.user_ids,
     )
     return classified, warnings, refusals
 
@@ -409,7 +409,7 @@ def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolat
         return
     allowed = [parse_other_san(text) for text in role.allowed_other_sans]
     for number, value in others:
-        patterns = [pattern for known, pattern in allowed if known == number]
+        patterns = [pattern for allowed_oid, pattern in allowed if allowed_oid == number]
         if not patterns:
             yield RuleViolation(
                 f"other SAN OID {number} not allowed by this role", f"allowed_other_sans: {number} is not among them"
@@ -452,18 +452,18 @@ def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Itera
             )
 
 
-def _check_uri_sans(role: Role, asked: CertificateRequest) -> Iterator[RuleViolation]:
-    if asked.uris and not role.allowed_uri_sans:
+def _check_uri_sans(role: Role, request: CertificateRequest) -> Iterator[RuleViolation]:
+    if request.uris and not role.allowed_uri_sans:
         yield RuleViolation(
-            f"URI Subject Alternative Names are not allowed in this role, but were provided via {asked.source}",
+            f"URI Subject Alternative Names are not allowed in this role, but were provided via {request.source}",
             "allowed_uri_sans: it is empty",
         )
         return
-    globs = GlobIndex(role.allowed_uri_sans if asked.uris else ())
-    for uri in asked.uris:
+    globs = GlobIndex(role.allowed_uri_sans if request.uris else ())
+    for uri in request.uris:
         if globs.find(uri) is None:
             yield RuleViolation(
-                f"URI Subject Alternative Names were provided via {asked.source} which are not valid for this role",
+                f"URI Subject Alternative Names were provided via {request.source} which are not valid for this role",
                 f"allowed_uri_sans: no pattern matches {uri[:200]}",
             )
         elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
@@ -485,7 +485,7 @@ def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViola
 
 
 def _check_fixed_limits(
-    asked: CertificateRequest, wanted: ApprovedRequest, times: ValidityPeriod
+    request: CertificateRequest, candidate: ApprovedRequest, times: ValidityPeriod
 ) -> Iterator[RuleViolation]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""
     if times.begins >= times.ends:
@@ -496,15 +496,15 @@ def _check_fixed_limits(
             f"({format_timestamp(times.ends)})",
             "not_before: it must be earlier than not_after",
         )
-    names = (*wanted.hosts, *wanted.emails, *wanted.addresses, *wanted.uris)
+    names = (*candidate.hosts, *candidate.emails, *candidate.addresses, *candidate.uris)
     if len(names) > NAMES_MAX:
         yield _TOO_MANY
-    if asked.common_name != wanted.common_name and not _is_among_sans(asked.common_name, wanted):
+    if request.common_name != candidate.common_name and not _is_among_sans(request.common_name, candidate):
         yield RuleViolation(_TOO_LONG, "common_name: a longer name does not fit in the subject, and must be a SAN")
 
 
-def _is_among_sans(name: str, wanted: ApprovedRequest) -> bool:
+def _is_among_sans(name: str, candidate: ApprovedRequest) -> bool:
     try:
-        return name in wanted.emails or to_ascii(name) in wanted.hosts
+        return name in candidate.emails or to_ascii(name) in candidate.hosts
     except NameInvalid:
         return False

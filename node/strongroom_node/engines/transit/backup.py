@@ -58,16 +58,16 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no valid key name")
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
-    made: TransitKey = msgspec.structs.replace(key, **changes)
+    restored: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is not None:
             if not request.get("force", False):
                 raise BadRequest(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
-        KEYS.put(tx, name, None, made)
-        for number, one in enumerate(stored, made.first_version):
-            put_version(tx, made, number, one)
+        KEYS.put(tx, name, None, restored)
+        for number, version in enumerate(stored, restored.first_version):
+            put_version(tx, restored, number, version)
     await tx.commit()
     return None
 

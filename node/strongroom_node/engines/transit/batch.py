@@ -65,19 +65,19 @@ def is_batch(request: Request) -> bool:
 
 def parse_items(request: Request, kind: type[T]) -> list[T]:
     """Parse the items of a batch as `kind`. Raises BadRequest."""
-    given = request.fields["batch_input"]
-    if not isinstance(given, list):
+    raw_items = request.fields["batch_input"]
+    if not isinstance(raw_items, list):
         raise BadRequest("failed to parse batch input: source data must be an array or slice")
-    if not given:
+    if not raw_items:
         raise BadRequest("missing batch input to process")
-    wanted = list[kind]  # type: ignore[valid-type]  # a type made of an argument
+    list_type = list[kind]  # type: ignore[valid-type]  # a type made of an argument
     try:
-        return msgspec.convert(given, wanted)
+        return msgspec.convert(raw_items, list_type)
     except msgspec.ValidationError:
         # null means absent: clients in typed languages send every field.
-        present = [_drop_nulls(item) if isinstance(item, dict) else item for item in given]
+        without_nulls = [_drop_nulls(item) if isinstance(item, dict) else item for item in raw_items]
     try:
-        return msgspec.convert(present, wanted)
+        return msgspec.convert(without_nulls, list_type)
     except msgspec.ValidationError as error:
         raise BadRequest(f"failed to parse batch input: {error}") from error
 
@@ -133,21 +133,21 @@ async def run_batch(
     for start in range(0, len(items), size):
         part = items[start : start + size]
         if is_off_loop:
-            found = _prepare_items(prepare, part)
-            made, errors = await engine.system.run_blocking(_run_slice, part, found, work, tell)
+            prepared = _prepare_items(prepare, part)
+            slice_results, errors = await engine.system.run_blocking(_run_slice, part, prepared, work, tell)
         else:
             if time.perf_counter() > turn_ends:
                 await asyncio.sleep(0)
                 turn_ends = time.perf_counter() + YIELD_INTERVAL_SECONDS
-            made, errors = _run_slice(part, map(prepare, part), work, tell)
-        results += made
+            slice_results, errors = _run_slice(part, map(prepare, part), work, tell)
+        results += slice_results
         failed += errors
     return results, failed
 
 
-def build_error_result(told: str) -> Result:
+def build_error_result(message: str) -> Result:
     """Build the result of a failed item that has only an error message."""
-    return {"error": told}
+    return {"error": message}
 
 
 def run_job(_item: object, job: Job) -> Result:
@@ -157,29 +157,29 @@ def run_job(_item: object, job: Job) -> Result:
 
 def _prepare_items(prepare: Callable[[T], P], items: Sequence[T]) -> Iterator[P]:
     """Apply `prepare` to all items eagerly, deferring each error until the iterator reaches its item."""
-    found: list[P | RequestError] = []
+    prepared: list[P | RequestError] = []
     for item in items:
         try:
-            found.append(prepare(item))
+            prepared.append(prepare(item))
         except RequestError as error:
-            found.append(error)
-    return map(_raise_if_error, found)
+            prepared.append(error)
+    return map(_raise_if_error, prepared)
 
 
-def _raise_if_error(found: P | RequestError) -> P:
-    if isinstance(found, RequestError):
-        raise found
-    return found
+def _raise_if_error(prepared: P | RequestError) -> P:
+    if isinstance(prepared, RequestError):
+        raise prepared
+    return prepared
 
 
 def _run_slice(
-    items: Sequence[ItemT], found: Iterator[P], work: Callable[[ItemT, P], Result], tell: Callable[[str], Result]
+    items: Sequence[ItemT], prepared: Iterator[P], work: Callable[[ItemT, P], Result], tell: Callable[[str], Result]
 ) -> tuple[list[Result], int]:
     results: list[Result] = []
     failed = 0
     for item in items:
         try:
-            result = work(item, next(found))
+            result = work(item, next(prepared))
         except RequestError as error:
             result = tell("; ".join(error.messages))
             failed += 1

@@ -142,10 +142,10 @@ async def set_certificate(engine: TransitEngine, request: Request) -> Response |
             raise BadRequest(f"key with provided name '{name}' not found")
         number = _select_version(key, request)
         stored = load_version_record(tx, key, number)
-        kept = validate_chain(chain, stored)
-        put_version(tx, key, number, msgspec.structs.replace(stored, chain=kept))
+        chain_der = validate_chain(chain, stored)
+        put_version(tx, key, number, msgspec.structs.replace(stored, chain=chain_der))
     await tx.commit()
-    return Response(data={"name": name, "type": key.type, "certificate_chain": format_chain(kept)})
+    return Response(data={"name": name, "type": key.type, "certificate_chain": format_chain(chain_der)})
 
 
 PATHS = (

@@ -24,15 +24,15 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
     """Update the key settings that the request provides."""
     name = validate_name(request.fields["name"])
     changes: dict[str, Any] = {
-        field: request.fields[given]
-        for given, field in (
+        field: request.fields[parameter]
+        for parameter, field in (
             ("min_decryption_version", "min_decryption"),
             ("min_encryption_version", "min_encryption"),
             ("deletion_allowed", "deletion_allowed"),
             ("exportable", "exportable"),
             ("allow_plaintext_backup", "plaintext_backup"),
         )
-        if given in request.fields
+        if parameter in request.fields
     }
     if "auto_rotate_period" in request.fields:
         changes["auto_rotate"] = record.validate_rotation_period(request.fields["auto_rotate_period"])

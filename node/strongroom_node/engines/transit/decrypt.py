@@ -141,8 +141,8 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     return build_batch_response_with_status(request, results, failed)
 
 
-def _rewrap_item(item: DecryptItem, ends: tuple[DecryptionSource, EncryptionTarget]) -> Result:
-    source, target = ends
+def _rewrap_item(item: DecryptItem, source_and_target: tuple[DecryptionSource, EncryptionTarget]) -> Result:
+    source, target = source_and_target
     context, associated = (
         decode_base64_field(item.context),
         decode_base64_field(item.associated_data, ASSOCIATED_INVALID),

@@ -37,12 +37,12 @@ def derive_convergent_nonce(secret: bytes, plaintext: bytes, associated: bytes, 
     associated data the nonce equals Vault's. Decryption is compatible either way, because the nonce is part of the
     ciphertext.
     """
-    found = compute_hmac_sha256(secret, plaintext)
-    return (compute_hmac_sha256(secret, found + associated) if associated else found)[:size]
+    digest = compute_hmac_sha256(secret, plaintext)
+    return (compute_hmac_sha256(secret, digest + associated) if associated else digest)[:size]
 
 
 def compute_hmac_sha256(key: bytes, data: bytes) -> bytes:
     """Compute HMAC-SHA256."""
-    made = HMAC(key, _SHA256)
-    made.update(data)
-    return made.finalize()
+    mac = HMAC(key, _SHA256)
+    mac.update(data)
+    return mac.finalize()

@@ -69,10 +69,10 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
 
 
 def resolve_target(
-    engine: TransitEngine, key: TransitKey, asked: int, random: Random = random_bytes
+    engine: TransitEngine, key: TransitKey, requested: int, random: Random = random_bytes
 ) -> EncryptionTarget:
     """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
-    number = record.select_encryption_version(key, asked)
+    number = record.select_encryption_version(key, requested)
     return EncryptionTarget(key, engine.get_version(key, number), number, build_json_prefix(number), random)
 
 
@@ -161,10 +161,10 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
         raise BadRequest("invalid bit length")
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     target = resolve_target(engine, key, int(request.get("key_version", 0)))
-    made = random_bytes(bits // 8)
-    data = target.encrypt(made, context, associated, request.fields.get("padding_scheme"))
+    data_key = random_bytes(bits // 8)
+    data = target.encrypt(data_key, context, associated, request.fields.get("padding_scheme"))
     if form == "plaintext":
-        data["plaintext"] = encode_base64(made)
+        data["plaintext"] = encode_base64(data_key)
     return Response(data=data)
 
 

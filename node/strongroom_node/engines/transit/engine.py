@@ -60,10 +60,10 @@ class TransitEngine(Engine):
 
     def get_version(self, key: TransitKey, number: int) -> KeyVersion:
         """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""
-        found = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.load_version)
-        if found is None:
+        version = self.view.get_checked(f"{VERSIONS}{key.id}/{number}", versions.load_version)
+        if version is None:
             raise BadRequest("no such key version")
-        return found
+        return version
 
     def read_version_record(self, key: TransitKey, number: int) -> VersionRecord:
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""

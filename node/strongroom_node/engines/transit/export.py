@@ -30,9 +30,9 @@ def select_versions(key: TransitKey, text: str | None) -> list[int]:
         return list(range(max(key.first_version, key.min_decryption), key.latest_version + 1))
     if text == "latest":
         return [key.latest_version]
-    if (found := _NUMBER.fullmatch(text)) is None:
+    if (match := _NUMBER.fullmatch(text)) is None:
         raise BadRequest("invalid key version")
-    number = int(found[1])
+    number = int(match[1])
     if number > key.latest_version:
         raise BadRequest("version does not exist or cannot be found")
     if not record.is_readable(key, number):
@@ -40,26 +40,26 @@ def select_versions(key: TransitKey, text: str | None) -> list[int]:
     return [number]
 
 
-def _check_type(key: TransitKey, wanted: str) -> None:
-    if wanted not in _PRIVATE_TYPES | _PUBLIC_TYPES:
-        raise BadRequest(f"invalid export type: {wanted[:32]}")
-    if wanted in _PRIVATE_TYPES and not key.exportable:
+def _check_type(key: TransitKey, export_type: str) -> None:
+    if export_type not in _PRIVATE_TYPES | _PUBLIC_TYPES:
+        raise BadRequest(f"invalid export type: {export_type[:32]}")
+    if export_type in _PRIVATE_TYPES and not key.exportable:
         raise BadRequest("private key material is not exportable")
-    if wanted == "encryption-key" and not key.kind.encrypts:
+    if export_type == "encryption-key" and not key.kind.encrypts:
         raise BadRequest("encryption not supported for the key")
-    if wanted == "signing-key" and not key.kind.signs:
+    if export_type == "signing-key" and not key.kind.signs:
         raise BadRequest("signing not supported for the key")
-    if wanted in _PUBLIC_TYPES and not key.kind.signs:
-        raise BadRequest(f"unknown key type {key.type} for export type {wanted}")
+    if export_type in _PUBLIC_TYPES and not key.kind.signs:
+        raise BadRequest(f"unknown key type {key.type} for export type {export_type}")
 
 
-def _export_version(stored: VersionRecord, wanted: str, family: KeyFamily) -> str:
+def _export_version(stored: VersionRecord, export_type: str, family: KeyFamily) -> str:
     """Format one version for an export type. A missing private key gives an empty string."""
-    if wanted == "hmac-key":
+    if export_type == "hmac-key":
         return encode_base64(stored.mac)
-    if wanted == "public-key":
+    if export_type == "public-key":
         return format_public_key(stored).rstrip("\n")
-    if wanted == "certificate-chain":
+    if export_type == "certificate-chain":
         return format_chain(stored.chain)
     if family not in {KeyFamily.RSA, KeyFamily.ECDSA}:
         return encode_base64(stored.secret)
@@ -78,23 +78,23 @@ def _format_traditional_pem(der: bytes) -> str:
     )
 
 
-def _export_versions(stored: list[VersionRecord], wanted: str, family: KeyFamily) -> list[str]:
+def _export_versions(stored: list[VersionRecord], export_type: str, family: KeyFamily) -> list[str]:
     """Format all versions. Each takes up to 200 us, so do not call this on the event loop."""
-    return [_export_version(one, wanted, family) for one in stored]
+    return [_export_version(version, export_type, family) for version in stored]
 
 
 async def export(engine: TransitEngine, request: Request) -> Response | None:
     """Export one or all versions of a key."""
-    name, wanted = request.fields["name"], request.fields["type"]
+    name, export_type = request.fields["name"], request.fields["type"]
     key = engine.get_key(name)
     if key is None:
         return None
-    _check_type(record.check_usable(key), wanted)
+    _check_type(record.check_usable(key), export_type)
     numbers = select_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.read_version_record(key, number) for number in numbers]
-    texts = await engine.system.run_blocking(_export_versions, stored, wanted, key.kind.family)
+    texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.kind.family)
     keys = {str(number): text for number, text in zip(numbers, texts, strict=True)}
-    if wanted == "certificate-chain" and not any(keys.values()):
+    if export_type == "certificate-chain" and not any(keys.values()):
         raise BadRequest("selected key version does not have a certificate chain imported")
     return Response(data={"name": name, "type": key.type, "keys": keys})
 

@@ -64,7 +64,7 @@ _CONVERGENT: Final = 3
 
 def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord]) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup."""
-    entries = [_encode_version(key, key.first_version + at, one) for at, one in enumerate(stored)]
+    entries = [_encode_version(key, key.first_version + at, version) for at, version in enumerate(stored)]
     readable = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
@@ -177,7 +177,7 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     if policy.get("version_template"):
         raise BadRequest("backups with a version template are not supported")
     stored = [_read_version(kind, entry) for entry in entries]
-    if derived and not all(one.secret for one in stored):
+    if derived and not all(version.secret for version in stored):
         raise BadRequest("the backup has a derived key without its private key")
     key = TransitKey(
         id="",
@@ -211,10 +211,10 @@ def _find_entry(policy: dict[str, Any], archive: list[dict[str, Any]], start: in
     """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
     at = number - start
     entry = archive[at] if 0 <= at < len(archive) else None
-    found = policy["keys"].get(str(number)) or entry
-    if not isinstance(found, dict):
+    resolved = policy["keys"].get(str(number)) or entry
+    if not isinstance(resolved, dict):
         raise BadRequest(f"the backup lacks version {number}")
-    return found
+    return resolved
 
 
 def _check_derivation(
@@ -235,14 +235,14 @@ def _check_derivation(
 
 
 def _read_version(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
-    made = _read_material(kind, entry)
-    mac = made.secret if kind.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
+    material = _read_material(kind, entry)
+    mac = material.secret if kind.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
     if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
     if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > TEXT_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
-    return VersionRecord(type=kind.name, secret=made.secret, public=made.public, mac=mac, chain=chain)
+    return VersionRecord(type=kind.name, secret=material.secret, public=material.public, mac=mac, chain=chain)
 
 
 def _read_material(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
@@ -266,10 +266,12 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
         raw = decode_base64(entry["public_key"])
         return VersionRecord(type="ed25519", public=encode_public_der(ed25519.Ed25519PublicKey.from_public_bytes(raw)))
     secret = decode_base64(entry["key"])
-    made = versions.build_record_from_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES]))
-    if made.secret != secret:
+    version_record = versions.build_record_from_ed25519(
+        ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES])
+    )
+    if version_record.secret != secret:
         raise BadRequest("the backup has an Ed25519 key whose public and private parts do not match")
-    return made
+    return version_record
 
 
 def _read_ec_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
@@ -293,7 +295,7 @@ def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
     d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])
     if max(number.bit_length() for number in (d, p, q)) > kind.bits:
         raise BadRequest(f"the backup has numbers that are too large for a key of type {kind.name}")
-    made = rsa.RSAPrivateNumbers(
+    private_key = rsa.RSAPrivateNumbers(
         p,
         q,
         d,
@@ -303,10 +305,10 @@ def _read_rsa_key(kind: KeyType, entry: dict[str, Any]) -> VersionRecord:
         rsa.RSAPublicNumbers(_require_int(numbers["E"]), _require_int(numbers["N"])),
     )
     try:
-        check_rsa_numbers(made)  # no test signature: a backup may have thousands of versions
+        check_rsa_numbers(private_key)  # no test signature: a backup may have thousands of versions
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
-    private = made.private_key(unsafe_skip_rsa_key_validation=True)
+    private = private_key.private_key(unsafe_skip_rsa_key_validation=True)
     check_key_type(kind, private.public_key())
     return VersionRecord(
         type=kind.name, secret=encode_private_der(private), public=encode_public_der(private.public_key())
@@ -329,19 +331,19 @@ def _read_bool(policy: dict[str, Any], name: str) -> bool:
 def _read_creation_time(entry: dict[str, Any]) -> int:
     """Return a version's creation time in microseconds, at full precision if the entry has it."""
     seconds = _require_int(entry.get("creation_time", 0))
-    found = _read_time(str(entry.get("time", "")))
-    return found if found // MICROSECONDS == seconds else max(0, min(seconds, 1 << 40)) * MICROSECONDS
+    created = _read_time(str(entry.get("time", "")))
+    return created if created // MICROSECONDS == seconds else max(0, min(seconds, 1 << 40)) * MICROSECONDS
 
 
 def _read_time(text: str) -> int:
     """Parse an RFC 3339 time into microseconds, or 0 if it is invalid. Go writes nine fractional digits."""
-    whole, point, rest = text.removesuffix("Z").partition(".")
+    seconds_text, point, rest = text.removesuffix("Z").partition(".")
     try:
-        moment = datetime.fromisoformat(whole).replace(tzinfo=UTC)
+        parsed = datetime.fromisoformat(seconds_text).replace(tzinfo=UTC)
     except ValueError:
         return 0
     digits = rest[:6].ljust(6, "0") if point else "0"
-    return max(0, int(moment.timestamp()) * MICROSECONDS + (int(digits) if digits.isdecimal() else 0))
+    return max(0, int(parsed.timestamp()) * MICROSECONDS + (int(digits) if digits.isdecimal() else 0))
 
 
 def _read_stamp(value: object) -> BackupStamp | None:

@@ -129,9 +129,9 @@ async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id or not before.imported:
             raise BadRequest(_NOT_IMPORTED)
-        newest = load_version_record(tx, before, before.latest_version)
-        if stored.secret and not newest.secret and stored.public == newest.public:
-            put_version(tx, before, before.latest_version, msgspec.structs.replace(newest, secret=stored.secret))
+        latest = load_version_record(tx, before, before.latest_version)
+        if stored.secret and not latest.secret and stored.public == latest.public:
+            put_version(tx, before, before.latest_version, msgspec.structs.replace(latest, secret=stored.secret))
         else:
             changes: dict[str, Any] = {"key_size": len(stored.secret)} if before.key_size else {}
             after = msgspec.structs.replace(record.append_version(before, engine.now()), **changes)
@@ -182,8 +182,8 @@ async def derive_key(engine: TransitEngine, request: Request) -> Response | None
     stored = versions.build_symmetric_record(kind, derive_key_bytes(HKDF, agreed, b"", kind.key_bytes))
     key = engine.get_key(name)
     if key is None:
-        made = TransitKey(id=generate_key_id(), type=kind.name, created=(engine.now(),), imported=True)
-        await _store_new_key(engine, name, made, stored)
+        new_key = TransitKey(id=generate_key_id(), type=kind.name, created=(engine.now(),), imported=True)
+        await _store_new_key(engine, name, new_key, stored)
     elif key.type != kind.name:
         raise BadRequest(f"key {name} is of type {key.type}, not {kind.name}")
     else:

@@ -43,8 +43,8 @@ class HMACItem(BatchItem, frozen=True, kw_only=True, gc=False):
 
 def parse_mac_algorithm(request: Request, *names: str) -> str:
     """Return the hash named by the URL, a field in `names` or `algorithm`; SHA-256 by default. Raises BadRequest."""
-    given = (request.fields.get(name) for name in ("urlalgorithm", *names, "algorithm"))
-    name = next((text for text in given if text), HASH_DEFAULT)
+    candidates = (request.fields.get(name) for name in ("urlalgorithm", *names, "algorithm"))
+    name = next((text for text in candidates if text), HASH_DEFAULT)
     if name not in HASHES:
         raise BadRequest(f'unsupported algorithm "{name[:32]}"')
     return str(name)
@@ -59,17 +59,19 @@ def _generate_mac(version: KeyVersion, number: int, algorithm: str, text: str) -
 
 
 def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, body: str) -> Result:
-    given = decode_base64_field(body, "unable to decode verification HMAC as base64: ")
+    provided_mac = decode_base64_field(body, "unable to decode verification HMAC as base64: ")
     return {
-        "valid": hmac.compare_digest(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)), given)
+        "valid": hmac.compare_digest(
+            version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)), provided_mac
+        )
     }
 
 
-def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, text: str | None, given: str) -> Job:
+def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, text: str | None, hmac_text: str) -> Job:
     """Return a job that verifies an HMAC against the input in constant time. Raises BadRequest."""
-    if not given.startswith("vault:v"):
+    if not hmac_text.startswith("vault:v"):
         raise BadRequest("invalid HMAC to verify: no prefix")
-    number, body = split_versioned(given, "HMAC")
+    number, body = split_versioned(hmac_text, "HMAC")
     if number > key.latest_version:
         raise BadRequest("invalid HMAC: version is too new")
     if not record.is_readable(key, number):

@@ -58,12 +58,12 @@ class KeyVersion:
 
     def compute_hmac(self, algorithm: str, data: bytes) -> bytes:
         """Compute the HMAC of the data. `algorithm` is a name in `HASHES`."""
-        made = self._macs.get(algorithm)
-        if made is None:
-            made = self._macs[algorithm] = HMAC(self.stored.mac, HASHES[algorithm])
-        made = made.copy()
-        made.update(data)
-        return made.finalize()
+        keyed_mac = self._macs.get(algorithm)
+        if keyed_mac is None:
+            keyed_mac = self._macs[algorithm] = HMAC(self.stored.mac, HASHES[algorithm])
+        keyed_mac = keyed_mac.copy()
+        keyed_mac.update(data)
+        return keyed_mac.finalize()
 
     def encrypt(
         self,

@@ -107,43 +107,43 @@ def check_usable(key: TransitKey) -> TransitKey:
     return key
 
 
-def select_encryption_version(key: TransitKey, asked: int) -> int:
+def select_encryption_version(key: TransitKey, requested: int) -> int:
     """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, asked, "encryption")
+    return _select_write_version(key, requested, "encryption")
 
 
-def select_signing_version(key: TransitKey, asked: int) -> int:
+def select_signing_version(key: TransitKey, requested: int) -> int:
     """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, asked, "signing")
+    return _select_write_version(key, requested, "signing")
 
 
-def _select_write_version(key: TransitKey, asked: int, purpose: str) -> int:
-    if asked == 0:
+def _select_write_version(key: TransitKey, requested: int, purpose: str) -> int:
+    if requested == 0:
         return key.latest_version
-    if asked < 0:
+    if requested < 0:
         raise BadRequest(f"requested version for {purpose} is negative")
-    if asked > key.latest_version:
+    if requested > key.latest_version:
         raise BadRequest(f"requested version for {purpose} is higher than the latest key version")
-    if asked < key.min_encryption:
+    if requested < key.min_encryption:
         raise BadRequest(f"requested version for {purpose} is less than the minimum encryption key version")
-    if asked < key.min_decryption:
+    if requested < key.min_decryption:
         raise BadRequest("no such key version")  # its output could not be decrypted or verified
-    return asked
+    return requested
 
 
-def select_hmac_version(key: TransitKey, asked: int) -> int:
+def select_hmac_version(key: TransitKey, requested: int) -> int:
     """Validate and return the requested HMAC version; 0 means the latest. Raises BadRequest."""
-    if asked == 0:
+    if requested == 0:
         return key.latest_version
-    if asked < 0:
+    if requested < 0:
         raise BadRequest("key version does not exist (cannot be negative)")
-    if asked > key.latest_version:
+    if requested > key.latest_version:
         raise BadRequest(f"key version does not exist; latest key version is {key.latest_version}")
-    if asked < key.min_encryption:
+    if requested < key.min_encryption:
         raise BadRequest("cannot generate HMAC: version is too old (disallowed by policy)")
-    if asked < key.min_decryption:
+    if requested < key.min_decryption:
         raise BadRequest("no such key version")
-    return asked
+    return requested
 
 
 def is_readable(key: TransitKey, number: int) -> bool:
@@ -173,8 +173,8 @@ def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
 
     `exportable` and `plaintext_backup` can never be disabled again, because the key may already have been exported.
     """
-    kept = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
-    changed: TransitKey = msgspec.structs.replace(key, **(changes | kept))
+    irreversible = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
+    changed: TransitKey = msgspec.structs.replace(key, **(changes | irreversible))
     for name, value in (("decryption", changed.min_decryption), ("encryption", changed.min_encryption)):
         if value < 0:
             raise BadRequest(f"min {name} version cannot be negative")

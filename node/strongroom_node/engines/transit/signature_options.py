@@ -44,9 +44,9 @@ class SignatureOptions(msgspec.Struct, frozen=True):
         """Return the digest to sign: the hash of the input, or the input itself if it is prehashed."""
         if self.prehashed or self.hash is None:
             return data
-        made = hashes.Hash(self.hash)
-        made.update(data)
-        return made.finalize()
+        hasher = hashes.Hash(self.hash)
+        hasher.update(data)
+        return hasher.finalize()
 
 
 _DEFAULT_OPTIONS: Final = SignatureOptions(HASHES[HASH_DEFAULT])

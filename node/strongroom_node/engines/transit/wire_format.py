@@ -49,11 +49,11 @@ def encode_json_base64(raw: bytes) -> msgspec.Raw:
     return encode_json_string(b'"', raw)
 
 
-def decode_base64_field(text: str | None, told: str = "") -> bytes:
-    """Decode a base64 field; a missing field gives empty bytes. Raise BadRequest with `told` as the message prefix."""
+def decode_base64_field(text: str | None, message: str = "") -> bytes:
+    """Decode a base64 field; a missing field gives empty bytes. Raise BadRequest with `message` prefix."""
     if not text:
         return b""
     try:
         return decode_base64(text)
     except Base64Invalid as error:
-        raise BadRequest(f"{told}{error}") from None
+        raise BadRequest(f"{message}{error}") from None

@@ -158,17 +158,19 @@ def parse_public_key(kind: KeyType, text: str) -> VersionRecord:
 def check_key_type(kind: KeyType, public: object) -> None:
     """Raise BadRequest unless a public key is of this type."""
     if isinstance(public, ed25519.Ed25519PublicKey):
-        found = "ed25519"
+        actual_type = "ed25519"
     elif isinstance(public, rsa.RSAPublicKey):
-        found = f"rsa-{public.key_size}"
+        actual_type = f"rsa-{public.key_size}"
         if not 3 <= public.public_numbers().e <= RSA_EXPONENT_MAX:
             raise BadRequest("error importing key: the public exponent of the RSA key is too small or too large")
     elif isinstance(public, ec.EllipticCurvePublicKey):
-        found = next((k.name for k in KEY_TYPES.values() if k.curve and k.curve.name == public.curve.name), "ecdsa")
+        actual_type = next(
+            (k.name for k in KEY_TYPES.values() if k.curve and k.curve.name == public.curve.name), "ecdsa"
+        )
     else:
-        found = "another"
-    if found != kind.name:
-        raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got {found}")
+        actual_type = "another"
+    if actual_type != kind.name:
+        raise BadRequest(f"error importing key: invalid key type: expected {kind.name}, got {actual_type}")
 
 
 # --- paths

@@ -395,9 +395,9 @@ def _translate_errors(change: UserChange | None = None, username: str = "") -> I
 
 
 def _convert_error(error: Error, change: UserChange | None, username: str) -> Exception:
-    code, said = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
-    asked = change or UserChange(username)
-    text = f"Error {code}: {redact_message(said, asked.written, (asked.username, username), asked.secrets)}"
+    code, detail = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
+    context = change or UserChange(username)
+    text = f"Error {code}: {redact_message(detail, context.written, (context.username, username), context.secrets)}"
     if code in _UNREACHABLE:
         return SystemUnreachable(text)
     if code in _USER_LIMITS:

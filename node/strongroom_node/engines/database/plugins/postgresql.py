@@ -323,16 +323,18 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
     written, known, secrets = (
         ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
     )
-    said = str(error.message or error)  # asyncpg raises some itself: a lost connection has neither message nor severity
-    wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in said.lower()  # Neon
+    server_message = str(
+        error.message or error
+    )  # asyncpg raises some itself: a lost connection has neither message nor severity
+    wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in server_message.lower()  # Neon
     if code in _HAS_DETAIL and error.detail:
-        said += f": {error.detail}"
+        server_message += f": {error.detail}"
     elif code == _TOO_LARGE:
-        said += "; grant privileges to a group role once, and that role to the users"
-    text = f"{error.severity or 'ERROR'}: {redact_message(said, written, known, secrets)} (SQLSTATE {code})"
+        server_message += "; grant privileges to a group role once, and that role to the users"
+    text = f"{error.severity or 'ERROR'}: {redact_message(server_message, written, known, secrets)} (SQLSTATE {code})"
     if wants_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
-    if username and (refusal := _classify_login_error(error, said)):
+    if username and (refusal := _classify_login_error(error, server_message)):
         return refusal(text)
     if _is_unreachable(error):
         return SystemUnreachable(text)

@@ -21,8 +21,10 @@ def load_plugin(name: str) -> DatabasePlugin:
     if not name:
         raise BadRequest("empty plugin name")
     if name not in _PLUGINS:
-        known = ", ".join(_PLUGINS)
-        raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {known})")
+        plugin_names = ", ".join(_PLUGINS)
+        raise BadRequest(
+            f"error creating database object: plugin not found in the catalog: {name} (there are {plugin_names})"
+        )
     module, attribute = _PLUGINS[name]
     plugin: DatabasePlugin = getattr(import_module(f"strongroom_node.engines.database.plugins.{module}"), attribute)
     return plugin

@@ -49,11 +49,11 @@ async def new_account(call: ACMERequest) -> Response:
     """Create an account for a key, or return the key's existing account."""
     owner = build_owner_key(call.key.thumbprint(), call.directory)
     with call.engine.view.transaction() as tx:
-        found = tx.get(owner)
-        if found is None and call.data.get("onlyReturnExisting") is True:
+        existing_id = tx.get(owner)
+        if existing_id is None and call.data.get("onlyReturnExisting") is True:
             raise ACMEProblem("accountDoesNotExist", "there is no account for this key")
-        name = random_base62(ID_CHARACTERS) if found is None else found.decode()
-        account = _create_account(tx, call, name) if found is None else ACCOUNTS.get(tx, name)
+        name = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
+        account = _create_account(tx, call, name) if existing_id is None else ACCOUNTS.get(tx, name)
         if account is None or account.status != "valid":
             raise ACMEProblem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
@@ -61,7 +61,7 @@ async def new_account(call: ACMERequest) -> Response:
         tx.put(owner, name.encode())
     await tx.commit()
     return build_json_response(
-        call, _describe_account(call, account, name), 201 if found is None else 200, f"{call.base}/account/{name}"
+        call, _describe_account(call, account, name), 201 if existing_id is None else 200, f"{call.base}/account/{name}"
     )
 
 
@@ -83,13 +83,17 @@ def _create_account(tx: Transaction, call: ACMERequest, name: str) -> ACMEAccoun
 
 def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     """Validate the contact URLs. They are stored and returned, but never used to send anything."""
-    given = data.get("contact") or []
-    if not isinstance(given, list) or len(given) > CONTACTS_MAX or not all(isinstance(each, str) for each in given):
+    raw_contacts = data.get("contact") or []
+    if (
+        not isinstance(raw_contacts, list)
+        or len(raw_contacts) > CONTACTS_MAX
+        or not all(isinstance(each, str) for each in raw_contacts)
+    ):
         raise ACMEProblem("malformed", f"contact must be a list of at most {CONTACTS_MAX} URLs")
-    for each in given:
+    for each in raw_contacts:
         if not each.startswith("mailto:") or "@" not in each or len(each) > CONTACT_CHARACTERS_MAX or "," in each:
             raise ACMEProblem("unsupportedContact", "each contact must be a single mailto: address")
-    return tuple(given)
+    return tuple(raw_contacts)
 
 
 def _consume_binding(tx: Transaction, call: ACMERequest, document: Any) -> str:
@@ -138,8 +142,12 @@ async def roll_over_key(call: ACMERequest) -> Response:
     inner = parse_jws(call.data)
     key, data = parse_jwk(inner.header.get("jwk")), inner.decode_payload()
     verify_signature(inner, key)
-    own = f"{call.base}/account/{call.account_id}"
-    if call.account is None or data.get("account") != own or inner.header.get("url") != f"{call.base}/key-change":
+    account_url = f"{call.base}/account/{call.account_id}"
+    if (
+        call.account is None
+        or data.get("account") != account_url
+        or inner.header.get("url") != f"{call.base}/key-change"
+    ):
         raise ACMEProblem("malformed", "the inner request is not for this account")
     if parse_jwk(data.get("oldKey")).thumbprint() != call.account.thumbprint:
         raise ACMEProblem("malformed", "oldKey is not the account's key")
@@ -184,7 +192,7 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
 async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
     """List the EABs that have not been used."""
     names = BINDINGS.names(engine.view, *request.page)
-    found = {name: binding for name in names if (binding := BINDINGS.get(engine.view, name)) is not None}
+    bindings = {name: binding for name in names if (binding := BINDINGS.get(engine.view, name)) is not None}
     return listing(
         names,
         {
@@ -193,6 +201,6 @@ async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
                 "acme_directory": f"{binding.directory}/directory",
                 "created_on": format_timestamp(binding.created),
             }
-            for name, binding in found.items()
+            for name, binding in bindings.items()
         },
     )

@@ -21,12 +21,12 @@ def list_challenge_types(authorization: Authorization) -> tuple[str, ...]:
 
 def _load_authorization(call: ACMERequest) -> tuple[str, Authorization]:
     name = call.request.fields["auth_id"]
-    found = AUTHORIZATIONS.get(call.engine.view, name) if name.isalnum() and name.isascii() else None
-    if found is None or found.account != call.account_id:
+    authorization = AUTHORIZATIONS.get(call.engine.view, name) if name.isalnum() and name.isascii() else None
+    if authorization is None or authorization.account != call.account_id:
         raise ACMEProblem("notFound", "the account has no such authorization")
-    if found.expires <= call.engine.now() and found.status == "pending":
-        return name, msgspec.structs.replace(found, status="expired")
-    return name, found
+    if authorization.expires <= call.engine.now() and authorization.status == "pending":
+        return name, msgspec.structs.replace(authorization, status="expired")
+    return name, authorization
 
 
 def _describe_challenge(call: ACMERequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
@@ -46,18 +46,18 @@ def _describe_challenge(call: ACMERequest, name: str, authorization: Authorizati
 
 async def read_authorization(call: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
-    name, found = _load_authorization(call)
-    if call.data.get("status") == "deactivated" and found.status in {"pending", "valid"}:
-        found = await _update_authorization(call, name, found, status="deactivated")
-    kinds = (found.tried,) if found.status == "valid" else list_challenge_types(found)
+    name, authorization = _load_authorization(call)
+    if call.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
+        authorization = await _update_authorization(call, name, authorization, status="deactivated")
+    kinds = (authorization.tried,) if authorization.status == "valid" else list_challenge_types(authorization)
     return build_json_response(
         call,
         {
-            "status": found.status,
-            "expires": format_timestamp(found.expires),
-            "identifier": {"type": found.identifier.type, "value": found.identifier.value},
-            "challenges": [_describe_challenge(call, name, found, kind) for kind in kinds],
-            **({"wildcard": True} if found.is_wildcard else {}),
+            "status": authorization.status,
+            "expires": format_timestamp(authorization.expires),
+            "identifier": {"type": authorization.identifier.type, "value": authorization.identifier.value},
+            "challenges": [_describe_challenge(call, name, authorization, kind) for kind in kinds],
+            **({"wildcard": True} if authorization.is_wildcard else {}),
         },
     )
 
@@ -77,20 +77,20 @@ async def handle_challenge(call: ACMERequest) -> Response:
 
     If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
-    (name, found), kind = _load_authorization(call), call.request.fields["challenge_type"]
-    if kind not in list_challenge_types(found):
+    (name, authorization), kind = _load_authorization(call), call.request.fields["challenge_type"]
+    if kind not in list_challenge_types(authorization):
         raise ACMEProblem("notFound", "the authorization has no such challenge")
-    if found.status == "pending":
-        proof = ChallengeProof(found.token, f"{found.token}.{call.key.thumbprint()}")
+    if authorization.status == "pending":
+        proof = ChallengeProof(authorization.token, f"{authorization.token}.{call.key.thumbprint()}")
         changes: dict[str, Any] = {"status": "valid", "tried": kind}
         try:
-            await validate_challenge(kind, found.identifier, proof, call.config, call.request.remote_address)
+            await validate_challenge(kind, authorization.identifier, proof, call.config, call.request.remote_address)
             changes["validated"] = call.engine.now()
         except ACMEProblem as problem:
             if problem.kind == "rateLimited":
                 raise
             changes |= {"status": "invalid", "error": problem.to_document()}
-        found = await _update_authorization(call, name, found, **changes)
-    response = build_json_response(call, _describe_challenge(call, name, found, kind))
+        authorization = await _update_authorization(call, name, authorization, **changes)
+    response = build_json_response(call, _describe_challenge(call, name, authorization, kind))
     response.headers["Link"] += f', <{call.base}/authorization/{name}>;rel="up"'
     return response

@@ -90,15 +90,15 @@ def _convert_to_problem(error: Exception, name: str) -> ACMEProblem:
 async def resolve_allowed_addresses(name: str, config: Config) -> list[str]:
     """Return the IP addresses of a name that validation may connect to. Raise ACMEProblem if there are none."""
     if parse_ip_address(name) is not None:
-        found: Sequence[str] = [name]
+        candidates: Sequence[str] = [name]
     elif config.dns_resolver:
-        found = [*await _query_dns(name, "A", config), *await _query_dns(name, "AAAA", config)]
+        candidates = [*await _query_dns(name, "A", config), *await _query_dns(name, "AAAA", config)]
     else:
-        found = await _resolve_with_system(name)
-    if not found:
+        candidates = await _resolve_with_system(name)
+    if not candidates:
         raise ACMEProblem("dns", f"{name} has no address")
     ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
-    allowed = [address for address in list(dict.fromkeys(found))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
+    allowed = [address for address in list(dict.fromkeys(candidates))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
     if not allowed:
         raise ACMEProblem(
             "connection",
@@ -115,9 +115,9 @@ async def _resolve_with_system(name: str) -> list[str]:
     resolve `shop.dev` in the namespace `dev`, whose owner could then get a certificate for another party's domain.
     """
     loop = asyncio.get_running_loop()
-    for asked in (f"{name}.", name) if "." in name.rstrip(".") else (name,):
+    for query_name in (f"{name}.", name) if "." in name.rstrip(".") else (name,):
         try:
-            entries = await loop.getaddrinfo(asked, None, type=socket.SOCK_STREAM)
+            entries = await loop.getaddrinfo(query_name, None, type=socket.SOCK_STREAM)
         except UnicodeError:  # not a valid name
             continue
         except OSError as error:
@@ -139,14 +139,16 @@ async def _query_dns(name: str, kind: str, config: Config) -> list[str]:
         if config.dns_resolver:
             host, _, port = config.dns_resolver.rpartition(":")
             resolver.nameservers, resolver.port = [host.strip("[]")], int(port)
-        found = await resolver.resolve(f"{name}.", kind, raise_on_no_answer=False, lifetime=ATTEMPT_TIMEOUT_SECONDS)
+        dns_response = await resolver.resolve(
+            f"{name}.", kind, raise_on_no_answer=False, lifetime=ATTEMPT_TIMEOUT_SECONDS
+        )
     except dns.resolver.NXDOMAIN:
         return []
     except (dns.exception.DNSException, ValueError):  # ValueError: invalid resolver settings
         raise ACMEProblem("dns", f"the DNS query for {name} failed") from None
     if kind == "TXT":
-        return [b"".join(record.strings).decode(errors="replace") for record in found]
-    return [record.address for record in found]
+        return [b"".join(record.strings).decode(errors="replace") for record in dns_response]
+    return [record.address for record in dns_response]
 
 
 @asynccontextmanager
@@ -188,8 +190,8 @@ class _HTTPResponse:
         if name.lower() == b"location":
             self.location = value.decode("latin-1")
 
-    def on_body(self, piece: bytes) -> None:
-        self.body += piece[: BODY_BYTES_MAX - len(self.body)]
+    def on_body(self, chunk: bytes) -> None:
+        self.body += chunk[: BODY_BYTES_MAX - len(self.body)]
 
     def on_message_complete(self) -> None:
         self.is_complete = True
@@ -199,11 +201,11 @@ async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) ->
     """Check that the web server returns the key authorization at the challenge URL."""
     url = f"http://{f'[{name}]' if ':' in name else name}/.well-known/acme-challenge/{proof.token}"
     for _ in range(REDIRECTS_MAX + 1):
-        status, answer = await _fetch_url(url, config)
-        if status // 100 == 3 and answer.location:
-            url = urljoin(url, answer.location)
+        status, response = await _fetch_url(url, config)
+        if status // 100 == 3 and response.location:
+            url = urljoin(url, response.location)
             continue
-        if status != 200 or answer.body.strip() != proof.authorization.encode():
+        if status != 200 or response.body.strip() != proof.authorization.encode():
             raise ACMEProblem(
                 "incorrectResponse", f"{name} responded with status {status} and without the key authorization"
             )
@@ -224,28 +226,28 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
         raise ACMEProblem("connection", "a redirect leads to another port, or is not an HTTP URL")
     tls = _create_unverified_context() if parts.scheme == "https" else None
     async with _connect_to_host(host, usual, config, tls) as (reader, writer):
-        shown = f"[{host}]" if ":" in host else host
-        writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, shown.encode("idna")))
+        host_header = f"[{host}]" if ":" in host else host
+        writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, host_header.encode("idna")))
         writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")
-        answer = _HTTPResponse()
-        parser = httptools.HttpResponseParser(answer)
+        response = _HTTPResponse()
+        parser = httptools.HttpResponseParser(response)
         size = 0
         try:
-            while not answer.is_complete and size < _HEAD_BYTES_MAX and len(answer.body) < BODY_BYTES_MAX:
-                piece = await reader.read(4096)
-                if not piece:
+            while not response.is_complete and size < _HEAD_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
+                chunk = await reader.read(4096)
+                if not chunk:
                     break
-                size += len(piece)
-                parser.feed_data(piece)
-            return parser.get_status_code(), answer
+                size += len(chunk)
+                parser.feed_data(chunk)
+            return parser.get_status_code(), response
         except httptools.HttpParserError:
             raise ACMEProblem("connection", f"{host} did not send a valid HTTP response") from None
 
 
 async def _validate_dns_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that a TXT record holds the digest of the key authorization."""
-    wanted = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
-    if wanted not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
+    expected = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
+    if expected not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
         raise ACMEProblem("incorrectResponse", f"_acme-challenge.{name} has no TXT record that matches the challenge")
 
 
@@ -253,8 +255,8 @@ async def _validate_tls_alpn_01(name: str, proof: ChallengeProof, config: Config
     """Check that the certificate served for ALPN `acme-tls/1` holds the digest of the key authorization."""
     async with _connect_to_host(name, TLS_PORT, config, _create_unverified_context([_ALPN])) as (_, writer):
         session = writer.get_extra_info("ssl_object")
-        shown, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()
-    if protocol != _ALPN or not shown or not _is_challenge_certificate(shown, name, proof):
+        peer_der, protocol = session.getpeercert(binary_form=True), session.selected_alpn_protocol()
+    if protocol != _ALPN or not peer_der or not _is_challenge_certificate(peer_der, name, proof):
         raise ACMEProblem("incorrectResponse", f"{name} presented no certificate that matches the challenge")
 
 
@@ -262,12 +264,12 @@ def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> b
     try:
         extensions: Any = ensure_parsed(x509.load_der_x509_certificate(der)).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        found = extensions.get_extension_for_oid(_PROOF)
-        digest = bytes(asn1.decode_der(asn1.TLV, found.value.value).data)
+        proof_extension = extensions.get_extension_for_oid(_PROOF)
+        digest = bytes(asn1.decode_der(asn1.TLV, proof_extension.value.value).data)
     except (x509.ExtensionNotFound, *UNREADABLE):
         return False
     is_right = digest == hashlib.sha256(proof.authorization.encode()).digest()
-    return is_right and found.critical and [str(each.value).lower() for each in names] == [name.lower()]
+    return is_right and proof_extension.critical and [str(each.value).lower() for each in names] == [name.lower()]
 
 
 _VALIDATORS: Final = {"http-01": _validate_http_01, "dns-01": _validate_dns_01, "tls-alpn-01": _validate_tls_alpn_01}

@@ -65,8 +65,8 @@ def parse_jwk(document: object) -> Key:
     if kind == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
         raise ACMEProblem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     try:
-        known = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
-        key = import_key(known)
+        public_members = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}
+        key = import_key(public_members)
         key.thumbprint()
     except (JoseError, ValueError, TypeError, KeyError, AttributeError):
         raise ACMEProblem("badPublicKey", "jwk cannot be parsed") from None

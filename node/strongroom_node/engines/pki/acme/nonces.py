@@ -32,8 +32,8 @@ def verify_nonce(key: bytes, nonce: str, now: int) -> int | None:
         return None
     if encode_base64url(raw) != nonce:  # a non-canonical encoding would bypass replay detection
         return None
-    made = int.from_bytes(body[:_TIME_BYTES])
-    return made if now - NONCE_TTL_SECONDS <= made <= now + NONCE_TTL_SECONDS else None
+    issued_at = int.from_bytes(body[:_TIME_BYTES])
+    return issued_at if now - NONCE_TTL_SECONDS <= issued_at <= now + NONCE_TTL_SECONDS else None
 
 
 def _compute_mac(key: bytes, body: bytes) -> bytes:

@@ -64,8 +64,8 @@ REQUESTER: Final = "acme:"
 async def new_order(call: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
     identifiers = _parse_identifiers(call.data)
-    wish = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
-    await _evaluate_order(call, identifiers, ValidityRequest(0, *wish), CertificateRequest())
+    validity = [str(call.data.get(name) or "") for name in ("notBefore", "notAfter")]
+    await _evaluate_order(call, identifiers, ValidityRequest(0, *validity), CertificateRequest())
     expires = call.engine.now() + ORDER_TTL_SECONDS
     names = [random_base62(ID_CHARACTERS) for _ in identifiers]
     quota = "" if call.account is None else select_order_quota(call.account)
@@ -73,8 +73,8 @@ async def new_order(call: ACMERequest) -> Response:
         identifiers=identifiers,
         authorizations=tuple(names),
         expires=expires,
-        not_before=wish[0],
-        not_after=wish[1],
+        not_before=validity[0],
+        not_after=validity[1],
         quota=quota,
     )
     order_id = random_base62(ID_CHARACTERS)
@@ -104,11 +104,11 @@ async def new_order(call: ACMERequest) -> Response:
 
 
 def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
-    given = data.get("identifiers")
-    if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
+    raw_identifiers = data.get("identifiers")
+    if not isinstance(raw_identifiers, list) or not 0 < len(raw_identifiers) <= IDENTIFIERS_MAX:
         raise ACMEProblem("malformed", f"an order must have 1 to {IDENTIFIERS_MAX} identifiers")
-    found = []
-    for each in given:
+    parsed = []
+    for each in raw_identifiers:
         kind, value = (each.get("type"), each.get("value")) if isinstance(each, dict) else (None, None)
         if not isinstance(kind, str) or kind not in {"dns", "ip"}:
             raise ACMEProblem("unsupportedIdentifier", "identifiers must be of type dns or ip")
@@ -117,54 +117,59 @@ def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
             raise ACMEProblem(
                 "rejectedIdentifier", f"an identifier is not a valid {'address' if kind == 'ip' else 'host name'}"
             )
-        found.append(Identifier(str(kind), address if kind == "ip" else value.lower()))
-    return tuple(dict.fromkeys(found))
+        parsed.append(Identifier(str(kind), address if kind == "ip" else value.lower()))
+    return tuple(dict.fromkeys(parsed))
 
 
 async def _evaluate_order(
     call: ACMERequest,
     identifiers: tuple[Identifier, ...],
-    wish: ValidityRequest,
-    asked: CertificateRequest,
+    validity: ValidityRequest,
+    cert_request: CertificateRequest,
     problem: str = "rejectedIdentifier",
 ) -> ApprovedRequest:
     """Check an order against the directory's role. Raises a Problem of the given type."""
     _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
     names = tuple(each.value for each in identifiers if each.type == "dns")
     addresses = tuple(each.value for each in identifiers if each.type == "ip")
-    asked = CertificateRequest(
-        common_name=asked.common_name, key=asked.key, names=names, addresses=addresses, times=wish, source="CSR"
+    cert_request = CertificateRequest(
+        common_name=cert_request.common_name,
+        key=cert_request.key,
+        names=names,
+        addresses=addresses,
+        times=validity,
+        source="CSR",
     )
     limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
-    role = _bound_validity(role, wish, limits.ttl_default, call)
+    role = _bound_validity(role, validity, limits.ttl_default, call)
     if limits.behavior == "err":
         limits = msgspec.structs.replace(limits, behavior="truncate")  # ACME clients cannot request a shorter TTL
-    found = await evaluate_role(call.engine, role, asked, "", limits, call.engine.now())
-    if not isinstance(found, ApprovedRequest):
-        raise ACMEProblem(problem, f"{found[0].text} ({found[0].rule})")
-    return found
+    decision = await evaluate_role(call.engine, role, cert_request, "", limits, call.engine.now())
+    if not isinstance(decision, ApprovedRequest):
+        raise ACMEProblem(problem, f"{decision[0].text} ({decision[0].rule})")
+    return decision
 
 
-def _bound_validity(role: Role, wish: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
+def _bound_validity(role: Role, validity: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
     """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdates by a day."""
     changes: dict[str, Any] = {}
     now = call.engine.now()
     if role.not_after:
         changes["not_after"] = _choose_earlier_time(role.not_after, now + call.config.effective_max_ttl)
-    elif wish.not_after and role.not_after_bound == "permit":
+    elif validity.not_after and role.not_after_bound == "permit":
         changes["not_after_bound"] = "ttl-limited"
-    elif wish.not_after and role.not_after_bound not in NOT_AFTER_BOUNDS:
+    elif validity.not_after and role.not_after_bound not in NOT_AFTER_BOUNDS:
         changes["not_after_bound"] = _choose_earlier_time(
             role.not_after_bound, now + min(role.ttl or default_ttl, role.max_ttl)
         )
-    if wish.not_before and role.not_before_bound == "permit":
+    if validity.not_before and role.not_before_bound == "permit":
         changes |= {"not_before_bound": "duration", "not_before_duration": ORDER_TTL_SECONDS}
     return msgspec.structs.replace(role, **changes)
 
 
-def _choose_earlier_time(moment: str, other: int) -> str:
+def _choose_earlier_time(timestamp: str, other: int) -> str:
     """Return the earlier of a role's RFC 3339 timestamp and a Unix time, in RFC 3339."""
-    return format_timestamp(min(parse_timestamp(moment, "not_after"), other))
+    return format_timestamp(min(parse_timestamp(timestamp, "not_after"), other))
 
 
 def _describe_order(call: ACMERequest, name: str, order: Order) -> dict[str, Any]:
@@ -217,16 +222,16 @@ async def finalize_order(call: ACMERequest) -> Response:
     name, order = _load_order(call)
     if compute_status(call.engine, order) != "ready":
         raise ACMEProblem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
-    wish = ValidityRequest(0, order.not_before, order.not_after)
+    validity = ValidityRequest(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
-    await _evaluate_order(call, order.identifiers, wish, CertificateRequest())
+    await _evaluate_order(call, order.identifiers, validity, CertificateRequest())
     csr = await _read_csr(call, order)
-    asked = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
-    allowed = await _evaluate_order(call, order.identifiers, wish, asked, "badCSR")
+    cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
+    allowed = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
     by, names = resolve_signing_issuer(call.engine, reference), (role_name, f"{REQUESTER}{call.account_id}")
-    made, store = await call.engine.run_steps(by.signer.private, sign_certificate(by, role, allowed, csr.key, names))
-    done = msgspec.structs.replace(order, serial=format_serial_key(made.serial))
+    issued, store = await call.engine.run_steps(by.signer.private, sign_certificate(by, role, allowed, csr.key, names))
+    done = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
     key = f"{call.account_id}/{name}"
     with call.engine.view.transaction() as tx:
         account = ACCOUNTS.get(tx, call.account_id)
@@ -242,7 +247,7 @@ async def finalize_order(call: ACMERequest) -> Response:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
         if not account.binding and not account.until:
             QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
-        until = max(account.until, made.ends)
+        until = max(account.until, issued.ends)
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, until=until))
     await tx.commit()
     return build_json_response(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
@@ -256,12 +261,12 @@ async def _read_csr(call: ACMERequest, order: Order) -> CSR:
         raise ACMEProblem("badCSR", "csr is not valid base64url") from None
     try:
         csr = await load_csr(call.engine, text)
-        found = extract_csr_sans(csr)
+        sans = extract_csr_sans(csr)
     except BadRequest as error:
         raise ACMEProblem("badCSR", "; ".join(error.messages)) from None
     common = csr.subject.get_all(NameOID.COMMON_NAME)
-    asked = {canonicalize_ip_address(each) or each.lower() for each in (*found.names, *found.addresses, *common)}
-    if asked != {each.value for each in order.identifiers} or found.uris or found.others or found.unsupported:
+    csr_names = {canonicalize_ip_address(each) or each.lower() for each in (*sans.names, *sans.addresses, *common)}
+    if csr_names != {each.value for each in order.identifiers} or sans.uris or sans.others or sans.unsupported:
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
         raise ACMEProblem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
@@ -279,8 +284,8 @@ async def read_certificate(call: ACMERequest) -> Response:
     if packed is None:
         raise ACMEProblem("notFound", "the order has no certificate")
     stored = pki_records.decode_certificate(packed)
-    known = stored.issuer in call.engine.get_issuer_directory().names
-    above = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if known else []
+    has_issuer = stored.issuer in call.engine.get_issuer_directory().names
+    above = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if has_issuer else []
     text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *above]) + "\n"
     return Response(
         raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=build_headers(call)

@@ -24,8 +24,8 @@ class ACMEQuota(NamedTuple):
 
     def acquire(self, tx: Transaction, count: int, expires: int, now: int) -> None:
         """Count new records. Raises ACMEProblem if they would exceed the limit."""
-        folder = f"{PREFIX}quota/{self.name}/"
-        used = sum(_read_counter(tx, folder + bucket) for bucket in tx.list_page(folder, after=f"{now:010x}"))
+        prefix = f"{PREFIX}quota/{self.name}/"
+        used = sum(_read_counter(tx, prefix + bucket) for bucket in tx.list_page(prefix, after=f"{now:010x}"))
         if used + count > self.limit:
             raise ACMEProblem(
                 "rateLimited",

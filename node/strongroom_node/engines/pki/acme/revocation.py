@@ -41,8 +41,8 @@ async def revoke(call: ACMERequest) -> Response:
         certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
     except (*UNREADABLE, Base64Invalid):
         raise ACMEProblem("malformed", "certificate cannot be parsed") from None
-    found = find_stored_certificate(call.engine, certificate.serial_number)
-    if found is None or found[0].der != certificate.der:
+    match = find_stored_certificate(call.engine, certificate.serial_number)
+    if match is None or match[0].der != certificate.der:
         raise ACMEProblem("malformed", "the certificate was not issued by this server")
     if not _is_owner(call, certificate):
         raise ACMEProblem("unauthorized", "the certificate was issued to another account, and this is not its key")
@@ -50,15 +50,15 @@ async def revoke(call: ACMERequest) -> Response:
         raise ACMEProblem("alreadyRevoked", "the certificate is revoked")
     if call.account is None:
         await commit_nonce(call)
-    await revoke_certificate(call.engine, *found, reason)
+    await revoke_certificate(call.engine, *match, reason)
     return build_json_response(call, {})
 
 
 def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
     if call.account is None:
-        own: Any = call.key.get_op_key("verify")
+        account_key: Any = call.key.get_op_key("verify")
         public: Any = certificate.public_key()
-        return encode_public_der(own) == encode_public_der(public)
+        return encode_public_der(account_key) == encode_public_der(public)
     packed = call.engine.view.get(CERTIFICATES + format_serial_key(certificate.serial_number)) or b""
     return pki_records.decode_certificate(packed).requester == f"{REQUESTER}{call.account_id}"
 
@@ -68,15 +68,17 @@ async def renewal_info(engine: PKIEngine, request: Request) -> Response:
     build_directory_url(engine, get_directory_path(request))
     key_id, _, serial = request.fields["certificate"].partition(".")
     try:
-        found = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
+        match = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
         issuer = decode_base64url(key_id)
     except (Base64Invalid, OverflowError):
-        found, issuer = None, b""
-    if found is None or decode_authority_key_id(found[0].extensions) != issuer:
+        match, issuer = None, b""
+    if match is None or decode_authority_key_id(match[0].extensions) != issuer:
         return build_problem_response(engine, ACMEProblem("notFound", "there is no such certificate"))
-    begins, ends = (int(each.timestamp()) for each in (found[0].not_valid_before_utc, found[0].not_valid_after_utc))
-    start, end = ends - (ends - begins) // 3, ends - (ends - begins) // 12
-    if engine.view.index_of(REVOKED + format_serial_key(found[0].serial_number)):
+    begins, not_after = (
+        int(each.timestamp()) for each in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)
+    )
+    start, end = not_after - (not_after - begins) // 3, not_after - (not_after - begins) // 12
+    if engine.view.index_of(REVOKED + format_serial_key(match[0].serial_number)):
         start, end = begins, begins + 1
     window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

@@ -75,8 +75,8 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
     role = ROLES.get(engine.view, name) if name else _ANY
     if role is None:
         raise ACMEProblem("malformed", f"role {name} does not exist")
-    issuer, known = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
-    if "*" not in config.allowed_issuers and known.find(issuer) not in map(known.find, config.allowed_issuers):
+    issuer, directory = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
+    if "*" not in config.allowed_issuers and directory.find(issuer) not in map(directory.find, config.allowed_issuers):
         raise ACMEProblem("unauthorized", f"issuer {issuer} may not be used with ACME")
     changes: dict[str, Any] = {"no_store": False, "generate_lease": False, "require_cn": False, "use_csr_sans": True}
     changes["max_ttl"] = min(config.effective_max_ttl, role.max_ttl or engine.get_validity_limits().ttl_max)
@@ -117,8 +117,8 @@ def build_json_response(call: ACMERequest, document: dict[str, Any], status: int
 
 def build_headers(call: ACMERequest, location: str = "") -> dict[str, str]:
     """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
-    found = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base}/directory>;rel="index"'}
-    return {**found, "Location": location} if location else found
+    headers = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base}/directory>;rel="index"'}
+    return {**headers, "Location": location} if location else headers
 
 
 def new_nonce(engine: PKIEngine) -> str:

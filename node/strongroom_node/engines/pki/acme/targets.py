@@ -28,29 +28,29 @@ def may_connect(
     and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
     """
     try:
-        found = ip_address(address.partition("%")[0])
+        ip = ip_address(address.partition("%")[0])
     except ValueError:
         return False
     excluded = parse_blocks(excluded)
-    if excluded and any(is_address_allowed(str(each), excluded) for each in _expand_embedded_ipv4(found)):
+    if excluded and any(is_address_allowed(str(each), excluded) for each in _expand_embedded_ipv4(ip)):
         return False
-    if not is_address_allowed(str(found), parse_blocks(permitted)):
+    if not is_address_allowed(str(ip), parse_blocks(permitted)):
         return False
-    if allowed and is_address_allowed(str(found), allowed):
+    if allowed and is_address_allowed(str(ip), allowed):
         return True
-    return not any(_is_restricted(each) for each in _expand_embedded_ipv4(found))
+    return not any(_is_restricted(each) for each in _expand_embedded_ipv4(ip))
 
 
 def _expand_embedded_ipv4(address: IPv4Address | IPv6Address) -> list[IPv4Address | IPv6Address]:
     """Return the address together with any IPv4 addresses embedded in it."""
-    found = [address]
+    addresses = [address]
     if isinstance(address, IPv6Address):
-        found += [
+        addresses += [
             each for each in (address.ipv4_mapped, address.sixtofour, *(address.teredo or ())) if each is not None
         ]
         if any(address in network for network in _TRANSLATED) or int(address) >> 32 == 0:
-            found.append(IPv4Address(int(address) & 0xFFFF_FFFF))
-    return found
+            addresses.append(IPv4Address(int(address) & 0xFFFF_FFFF))
+    return addresses
 
 
 def _is_restricted(address: IPv4Address | IPv6Address) -> bool:

@@ -57,9 +57,9 @@ class _CRLStream:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
-        for piece in self._pieces:
-            self._left -= len(piece)
-            yield piece
+        for chunk in self._pieces:
+            self._left -= len(chunk)
+            yield chunk
         if self._left:
             raise Unavailable("the CRL was replaced during the download")
 

@@ -21,8 +21,8 @@ PEM: Final = "application/pem-certificate-chain"
 
 
 def _find_default_issuer(engine: PKIEngine) -> LoadedIssuer | None:
-    found = engine.get_issuer_directory().default
-    return engine.get_issuer(found) if found else None
+    issuer_id = engine.get_issuer_directory().default
+    return engine.get_issuer(issuer_id) if issuer_id else None
 
 
 def _get_default_issuer_pem(engine: PKIEngine) -> str:
@@ -90,11 +90,11 @@ async def read_certificate(engine: PKIEngine, request: Request) -> Response | No
     if text is None:
         return None
     serial = format_serial_key(parse_serial(request.fields["serial"]) or 0)
-    known = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
+    revocation = engine.view.get_checked(REVOKED + serial, records.decode_revoked)
     return (
         _build_json_response(text)
-        if known is None
-        else _build_json_response(text, **describe_revocation(known), issuer_id=known.issuer)
+        if revocation is None
+        else _build_json_response(text, **describe_revocation(revocation), issuer_id=revocation.issuer)
     )
 
 

@@ -68,18 +68,18 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         contents = keep_existing_subject(contents, csr.key, list_issuer_certificates(engine), csr)
     add_subject_key_id(contents.extensions, request.get("skid", ""))
     engine.require_active()
-    way = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
-    made = await engine.run_steps(
-        by.signer.private, by.signer.sign_certificate(contents, generate_serial(by.now), csr.key, way)
+    options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
+    issued = await engine.run_steps(
+        by.signer.private, by.signer.sign_certificate(contents, generate_serial(by.now), csr.key, options)
     )
-    entries = build_storage_entries(made, by.name, extract_indexed_names(ParsedCertificate(made.der)))
+    entries = build_storage_entries(issued, by.name, extract_indexed_names(ParsedCertificate(issued.der)))
     with engine.view.transaction() as tx:
         require_unrevoked_issuer(tx, by.name)
         put_certificate(tx, entries)
     await tx.commit()
-    data = build_certificate_data(made, issuer.pem, format_certificates(by.way), form)
-    own = build_certificate_data(made, issuer.pem, (), "der" if form == "der" else "pem")["certificate"]
-    data["ca_chain"] = [own, *data["ca_chain"]]
+    data = build_certificate_data(issued, issuer.pem, format_certificates(by.way), form)
+    certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if form == "der" else "pem")["certificate"]
+    data["ca_chain"] = [certificate_data, *data["ca_chain"]]
     unused = [name for name in _NAME_FIELDS if verbatim is not None and request.get(name)]
     warnings = {
         _OUTLIVES: contents.ends > issuer.ends,
@@ -99,14 +99,16 @@ async def _check_intermediate(
     """Check the names and the validity period of an intermediate. Raises BadRequest."""
     is_verbatim = bool(request.get("use_csr_values", False))
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
-    asked = collect_names(request, role, csr, is_verbatim=is_verbatim)
-    asked = msgspec.structs.replace(asked, user_ids=tuple(request.get("user_ids", ())))  # as Vault: never the CSR's
+    cert_request = collect_names(request, role, csr, is_verbatim=is_verbatim)
+    cert_request = msgspec.structs.replace(
+        cert_request, user_ids=tuple(request.get("user_ids", ()))
+    )  # as Vault: never the CSR's
     if is_verbatim:
-        asked = msgspec.structs.replace(asked, names=(), addresses=(), uris=())
+        cert_request = msgspec.structs.replace(cert_request, names=(), addresses=(), uris=())
     limits = engine.get_validity_limits(by.issuer)
     if limits.behavior != "always_enforce_err" and not request.get("enforce_leaf_not_after_behavior", False):
         limits = msgspec.structs.replace(limits, behavior="truncate")
-    decision = await evaluate_role(engine, role, asked, "", limits, by.now)
+    decision = await evaluate_role(engine, role, cert_request, "", limits, by.now)
     if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
     return decision
@@ -131,8 +133,8 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     signing = by.signer.sign_certificate(
         contents, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
     )
-    made = await engine.run_steps(by.signer.private, signing)
-    return Response(data={"certificate": encode_pem("CERTIFICATE", made.der), "issuing_ca": issuer.pem})
+    issued = await engine.run_steps(by.signer.private, signing)
+    return Response(data={"certificate": encode_pem("CERTIFICATE", issued.der), "issuing_ca": issuer.pem})
 
 
 def _parse_root(text: str) -> ParsedCertificate:

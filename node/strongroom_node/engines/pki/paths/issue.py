@@ -168,33 +168,36 @@ async def _issue_certificate(
         by = resolve_signing_issuer(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
-    asked, limits = collect_names(request, role, csr, is_verbatim=is_verbatim), engine.get_validity_limits(by.issuer)
-    found = await evaluate_role(
-        engine, expand_role_templates(engine, request, role), asked, _get_display_name(request), limits, by.now
+    cert_request, limits = (
+        collect_names(request, role, csr, is_verbatim=is_verbatim),
+        engine.get_validity_limits(by.issuer),
     )
-    if isinstance(found, ApprovedRequest) and (warnings := _list_constraint_warnings(by.way, found.hosts)):
-        found = msgspec.structs.replace(found, warnings=(*found.warnings, *warnings))
+    decision = await evaluate_role(
+        engine, expand_role_templates(engine, request, role), cert_request, _get_display_name(request), limits, by.now
+    )
+    if isinstance(decision, ApprovedRequest) and (warnings := _list_constraint_warnings(by.way, decision.hosts)):
+        decision = msgspec.structs.replace(decision, warnings=(*decision.warnings, *warnings))
     if request.get("dry_run", False):
-        return _describe_dry_run(found)
-    if not isinstance(found, ApprovedRequest):
-        raise BadRequest(*found[0])
+        return _describe_dry_run(decision)
+    if not isinstance(decision, ApprovedRequest):
+        raise BadRequest(*decision[0])
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # fail before slow key generation; the write checks again
-    secret = Secret(LEASE.name, ttl=found.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
+    secret = Secret(LEASE.name, ttl=decision.lifetime.ends - by.now, renewable=False) if role.generate_lease else None
     lease = None if secret is None else engine.system.intend(request, secret)
     key: CSR | keypair.PrivateKey
     if csr is None:
         key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
     else:
         key = csr
-    if csr is None or is_expensive(role, asked):
+    if csr is None or is_expensive(role, cert_request):
         by = resolve_signing_issuer(engine, by.name)  # it may have been revoked in the meantime
-    made = _build_response_data(request, by, role, found, key, form, is_verbatim=is_verbatim)
-    data, store = await engine.run_steps(by.signer.private, made)
+    steps = _build_response_data(request, by, role, decision, key, form, is_verbatim=is_verbatim)
+    data, store = await engine.run_steps(by.signer.private, steps)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
     response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
-    response.warnings += found.warnings
+    response.warnings += decision.warnings
     return response
 
 
@@ -215,12 +218,12 @@ def _build_response_data(
         block = keypair.encode_key_block(key, request.get("private_key_format"))
         public, verbatim = keypair.derive_public_der(key, block), None
         yield
-    made, store = yield from sign_certificate(
+    issued, store = yield from sign_certificate(
         by, role, allowed, public, (request.get("role", ""), _get_display_name(request)), verbatim
     )
     yield
     chain = format_certificates(by.way, without_roots=request.get("remove_roots_from_chain", False))
-    data = build_certificate_data(made, by.issuer.pem, chain, form)
+    data = build_certificate_data(issued, by.issuer.pem, chain, form)
     if block is not None:
         add_private_key(data, block, role.key_type, form)
     data["not_before"] = allowed.lifetime.begins
@@ -228,10 +231,10 @@ def _build_response_data(
     return data, store
 
 
-def _list_constraint_warnings(way: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
+def _list_constraint_warnings(chain: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
     """Return a warning for each host that violates the name constraints of a CA in the chain."""
-    found = dict.fromkeys(host for each in way for host in each.dns_constraints.find_violations(hosts))
-    return [f"clients will reject {host}: it is outside of the name constraints of the issuer" for host in found]
+    violations = dict.fromkeys(host for each in chain for host in each.dns_constraints.find_violations(hosts))
+    return [f"clients will reject {host}: it is outside of the name constraints of the issuer" for host in violations]
 
 
 async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
@@ -247,17 +250,17 @@ def _get_display_name(request: Request) -> str:
     return "" if request.auth is None else request.auth.display_name
 
 
-def _describe_dry_run(found: ApprovedRequest | tuple[RuleViolation, ...]) -> Response:
+def _describe_dry_run(decision: ApprovedRequest | tuple[RuleViolation, ...]) -> Response:
     """Build the response to a dry run: what would be issued, or each rejection with its rule."""
-    if not isinstance(found, ApprovedRequest):
-        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in found[:VIOLATIONS_MAX]]
+    if not isinstance(decision, ApprovedRequest):
+        refusals = [{"error": refusal.text, "rule": refusal.rule} for refusal in decision[:VIOLATIONS_MAX]]
         return Response(data={"would_issue": False, "refusals": refusals})
-    data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": found.common_name}
-    data |= {field: list(getattr(found, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
-    data["others"] = [f"{number};UTF8:{value}" for number, value in found.others]
-    data["not_before"] = format_timestamp(found.lifetime.begins)
-    data["not_after"] = format_timestamp(found.lifetime.ends)
-    return Response(data=data, warnings=list(found.warnings))
+    data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": decision.common_name}
+    data |= {field: list(getattr(decision, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
+    data["others"] = [f"{number};UTF8:{value}" for number, value in decision.others]
+    data["not_before"] = format_timestamp(decision.lifetime.begins)
+    data["not_after"] = format_timestamp(decision.lifetime.ends)
+    return Response(data=data, warnings=list(decision.warnings))
 
 
 _COMMON: Final[dict[str, Field]] = {

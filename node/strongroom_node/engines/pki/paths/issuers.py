@@ -82,13 +82,13 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Replace an issuer's settings, or with PATCH update only those provided."""
     is_patch = request.operation is Operation.PATCH
     with engine.view.transaction() as tx:
-        known = load_directory(tx, ISSUER_DIRECTORY)
-        name = find_issuer(known, request.fields["issuer_ref"])
+        directory = load_directory(tx, ISSUER_DIRECTORY)
+        name = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, name)
         usage = list_permitted_usages(issuer.certificate)
         after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request, usage)
         if request.has("manual_chain"):
-            chain = _resolve_manual_chain(request.fields["manual_chain"], known, name)
+            chain = _resolve_manual_chain(request.fields["manual_chain"], directory, name)
             after = msgspec.structs.replace(after, manual_chain=chain)
         if after.revoked and ISSUING in after.usage:
             raise BadRequest(
@@ -122,25 +122,25 @@ def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
 
 
 def _apply_request(issuer: Issuer, request: Request, usage: tuple[str, ...]) -> Issuer:
-    given: dict[str, Any] = {}
+    changes: dict[str, Any] = {}
     if request.has("leaf_not_after_behavior"):
-        given["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
+        changes["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
         if behavior not in LEAF_BEHAVIORS:
             raise BadRequest(
                 "Unknown value for field `leaf_not_after_behavior`. Possible values are `err`, `truncate`, and "
                 "`permit`. `always_enforce_err` applies `err` to CA and ACME certificates too."
             )
     if request.has("usage"):
-        given["usage"] = _parse_usage(request.fields["usage"]) or usage
+        changes["usage"] = _parse_usage(request.fields["usage"]) or usage
     if request.has("revocation_signature_algorithm"):
         algorithm = request.fields["revocation_signature_algorithm"].lower()
-        given["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
+        changes["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
         if algorithm and algorithm not in _ALGORITHM_NAMES:
             raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
     if any(request.has(field) for field in (*URL_LIST_NAMES, "enable_aia_url_templating")):
         addresses = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
-        given["addresses"] = None if addresses == CertificateURLs() else addresses
-    return msgspec.structs.replace(issuer, **given)
+        changes["addresses"] = None if addresses == CertificateURLs() else addresses
+    return msgspec.structs.replace(issuer, **changes)
 
 
 def _parse_usage(names: list[str]) -> tuple[str, ...]:
@@ -150,10 +150,10 @@ def _parse_usage(names: list[str]) -> tuple[str, ...]:
     return usage
 
 
-def _resolve_manual_chain(references: list[str], known: NameDirectory, own_id: str) -> tuple[str, ...]:
+def _resolve_manual_chain(references: list[str], directory: NameDirectory, own_id: str) -> tuple[str, ...]:
     """Return the ids of a manual chain. `self` is the issuer being changed, unless an issuer has that name."""
     chain = tuple(
-        (known.find(reference) or own_id) if reference == "self" else find_issuer(known, reference)
+        (directory.find(reference) or own_id) if reference == "self" else find_issuer(directory, reference)
         for reference in references
     )
     if len(chain) > CHAIN_LENGTH_MAX or len(set(chain)) != len(chain):
@@ -196,9 +196,9 @@ def remove_issuer(tx: Transaction, name: str) -> bool:
 async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
     """Permanently delete all issuers and keys."""
     with engine.view.transaction() as tx:
-        for folder, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
+        for prefix, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
             for name in load_directory(tx, path).names:
-                tx.delete(folder + name)
+                tx.delete(prefix + name)
             follows = load_directory(tx, path).follows_latest
             tx.put(path, records.encode(NameDirectory(follows_latest=follows)))
     await tx.commit()
@@ -207,19 +207,19 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def list_issuers(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of issuers. No token is required, so that relying parties can call this."""
-    known = engine.get_issuer_directory()
-    names = known.list_ids(*request.page)
-    found = {name: engine.get_issuer(name) for name in names}
+    directory = engine.get_issuer_directory()
+    names = directory.list_ids(*request.page)
+    issuers = {name: engine.get_issuer(name) for name in names}
     return listing(
         names,
         {
             name: {
-                "issuer_name": known.names[name],
-                "is_default": name == known.default,
+                "issuer_name": directory.names[name],
+                "is_default": name == directory.default,
                 "key_id": issuer.stored.key,
                 "serial_number": format_serial(issuer.certificate.serial_number),
             }
-            for name, issuer in found.items()
+            for name, issuer in issuers.items()
         },
     )
 
@@ -229,25 +229,25 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
     return _describe_config(engine.get_issuer_directory())
 
 
-def _describe_config(known: NameDirectory) -> Response:
-    return Response(data={"default": known.default, "default_follows_latest_issuer": known.follows_latest})
+def _describe_config(directory: NameDirectory) -> Response:
+    return Response(data={"default": directory.default, "default_follows_latest_issuer": directory.follows_latest})
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Set the default issuer."""
     reference = str(request.get("default", ""))
     with engine.view.transaction() as tx:
-        known = load_directory(tx, ISSUER_DIRECTORY)
-        name = known.find(reference) if reference else known.default
+        directory = load_directory(tx, ISSUER_DIRECTORY)
+        name = directory.find(reference) if reference else directory.default
         if name is None:
             raise BadRequest(
                 f"Error resolving issuer reference: unable to find PKI issuer for reference: {reference[:64]}"
             )
-        follows = request.get("default_follows_latest_issuer", known.follows_latest)
-        known = msgspec.structs.replace(known, default=name, follows_latest=follows)
-        tx.put(ISSUER_DIRECTORY, records.encode(known))
+        follows = request.get("default_follows_latest_issuer", directory.follows_latest)
+        directory = msgspec.structs.replace(directory, default=name, follows_latest=follows)
+        tx.put(ISSUER_DIRECTORY, records.encode(directory))
     await tx.commit()
-    response = _describe_config(known)
+    response = _describe_config(directory)
     if name and not engine.get_issuer(name).stored.key:
         response.warn(
             "This selected default issuer has no key associated with it. Some operations like issuing certificates and "

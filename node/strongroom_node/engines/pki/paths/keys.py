@@ -77,7 +77,7 @@ async def generate_private_key(engine: PKIEngine, kind: KeySpec) -> keypair.Priv
     """Generate a private key, off the event loop for RSA."""
     if kind.type == "rsa":
         return await engine.system.run_long(keypair.generate_key, kind)
-    return await engine.together.run(keypair.generate_key, kind)
+    return await engine.batch_scheduler.run(keypair.generate_key, kind)
 
 
 async def import_key(engine: PKIEngine, request: Request) -> Response | None:
@@ -129,9 +129,9 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         tx.delete(KEYS + name)
         was_default = remove_from_directory(tx, KEY_DIRECTORY, name)
-        for found in load_directory(tx, ISSUER_DIRECTORY).names:
-            if (issuer := load_issuer(tx, found).stored).key == name:
-                put_issuer(tx, found, msgspec.structs.replace(issuer, key=""))
+        for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names:
+            if (issuer := load_issuer(tx, issuer_id).stored).key == name:
+                put_issuer(tx, issuer_id, msgspec.structs.replace(issuer, key=""))
     await tx.commit()
     if was_default:
         return build_empty_response(
@@ -143,10 +143,10 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 
 async def list_keys(engine: PKIEngine, request: Request) -> Response | None:
     """List the IDs and names of keys."""
-    known = engine.get_key_directory()
-    names = known.list_ids(*request.page)
+    directory = engine.get_key_directory()
+    names = directory.list_ids(*request.page)
     return listing(
-        names, {name: {"key_name": known.names[name], "is_default": name == known.default} for name in names}
+        names, {name: {"key_name": directory.names[name], "is_default": name == directory.default} for name in names}
     )
 
 
@@ -162,8 +162,8 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
         raise BadRequest("Invalid key specification; must be non-empty and can't be 'default'")
     name, _ = resolve_key(engine, reference)
     with engine.view.transaction() as tx:
-        known = msgspec.structs.replace(load_directory(tx, KEY_DIRECTORY), default=name)
-        tx.put(KEY_DIRECTORY, records.encode(known))
+        directory = msgspec.structs.replace(load_directory(tx, KEY_DIRECTORY), default=name)
+        tx.put(KEY_DIRECTORY, records.encode(directory))
     await tx.commit()
     return Response(data={"default": name})
 

@@ -56,8 +56,8 @@ class CachedOCSPResponse(NamedTuple):
 
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
-    answer = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    return Response(raw=EncodedResponse(_STATUS[status], answer, RESPONSE_CONTENT_TYPE))
+    response_der = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
+    return Response(raw=EncodedResponse(_STATUS[status], response_der, RESPONSE_CONTENT_TYPE))
 
 
 async def handle_post(engine: PKIEngine, request: Request) -> Response | None:
@@ -78,29 +78,35 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
     if config.ocsp_disable:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
-        asked = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
-        nonce = _read_nonce(asked)
-        issuer = _find_issuer(engine, asked)
+        ocsp_request = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
+        nonce = _read_nonce(ocsp_request)
+        issuer = _find_issuer(engine, ocsp_request)
     except (*UNREADABLE, NotImplementedError):
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
-    if issuer is None or asked.serial_number < 0:  # the library cannot encode a negative serial number
+    if issuer is None or ocsp_request.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
-    known = engine.view.get_checked(REVOKED + format_serial_key(asked.serial_number), records.decode_revoked)
-    if known is not None and known.authority != issuer.ca_id:
-        known = None
-    kept = engine.answers.get(raw)
-    if kept is not None and kept[1:4] == (issuer, known, config.ocsp_expiry) and now <= kept.until:
-        return Response(raw=EncodedResponse(200, kept.answer, RESPONSE_CONTENT_TYPE))
+    revocation = engine.view.get_checked(
+        REVOKED + format_serial_key(ocsp_request.serial_number), records.decode_revoked
+    )
+    if revocation is not None and revocation.authority != issuer.ca_id:
+        revocation = None
+    cached = engine.ocsp_cache.get(raw)
+    if cached is not None and cached[1:4] == (issuer, revocation, config.ocsp_expiry) and now <= cached.until:
+        return Response(raw=EncodedResponse(200, cached.answer, RESPONSE_CONTENT_TYPE))
     expiry = int(parse_duration(config.ocsp_expiry))
     lister = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
     if lister is None:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    answer = await engine.run(lister.signer.private, _sign_response, asked, nonce, known, lister, issuer, now, expiry)
+    response_der = await engine.run(
+        lister.signer.private, _sign_response, ocsp_request, nonce, revocation, lister, issuer, now, expiry
+    )
     if nonce is None:
-        if len(engine.answers) >= CACHE_ENTRIES_MAX:
-            engine.answers.clear()
-        engine.answers[raw] = CachedOCSPResponse(now + expiry // 2, issuer, known, config.ocsp_expiry, answer)
-    return Response(raw=EncodedResponse(200, answer, RESPONSE_CONTENT_TYPE))
+        if len(engine.ocsp_cache) >= CACHE_ENTRIES_MAX:
+            engine.ocsp_cache.clear()
+        engine.ocsp_cache[raw] = CachedOCSPResponse(
+            now + expiry // 2, issuer, revocation, config.ocsp_expiry, response_der
+        )
+    return Response(raw=EncodedResponse(200, response_der, RESPONSE_CONTENT_TYPE))
 
 
 def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
@@ -111,19 +117,22 @@ def _read_nonce(request: ocsp.OCSPRequest) -> x509.OCSPNonce | None:
     return nonce
 
 
-def _find_issuer(engine: PKIEngine, asked: ocsp.OCSPRequest) -> LoadedIssuer | None:
+def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIssuer | None:
     """Find the issuer that matches the request's issuer name hash and issuer key hash."""
     for name in engine.get_issuer_directory().names:
         issuer = engine.get_issuer(name)
-        if issuer.compute_ocsp_hashes(asked.hash_algorithm) == (asked.issuer_name_hash, asked.issuer_key_hash):
+        if issuer.compute_ocsp_hashes(ocsp_request.hash_algorithm) == (
+            ocsp_request.issuer_name_hash,
+            ocsp_request.issuer_key_hash,
+        ):
             return issuer
     return None
 
 
 def _sign_response(
-    asked: ocsp.OCSPRequest,
+    ocsp_request: ocsp.OCSPRequest,
     nonce: x509.OCSPNonce | None,
-    known: RevocationRecord | None,
+    revocation: RevocationRecord | None,
     lister: RevocationSigner,
     issuer: LoadedIssuer,
     now: int,
@@ -131,15 +140,15 @@ def _sign_response(
 ) -> bytes:
     """Build and sign a response. An unknown serial number is `good`, because not every certificate is stored."""
     builder = ocsp.OCSPResponseBuilder().add_response_by_hash(
-        issuer_name_hash=asked.issuer_name_hash,
-        issuer_key_hash=asked.issuer_key_hash,
-        serial_number=asked.serial_number,
-        algorithm=asked.hash_algorithm,
-        cert_status=ocsp.OCSPCertStatus.GOOD if known is None else ocsp.OCSPCertStatus.REVOKED,
+        issuer_name_hash=ocsp_request.issuer_name_hash,
+        issuer_key_hash=ocsp_request.issuer_key_hash,
+        serial_number=ocsp_request.serial_number,
+        algorithm=ocsp_request.hash_algorithm,
+        cert_status=ocsp.OCSPCertStatus.GOOD if revocation is None else ocsp.OCSPCertStatus.REVOKED,
         this_update=to_datetime(now),
         next_update=to_datetime(now + expiry) if expiry else None,
-        revocation_time=None if known is None else to_datetime(known.time),
-        revocation_reason=None if known is None else _REASONS.get(known.reason),
+        revocation_time=None if revocation is None else to_datetime(revocation.time),
+        revocation_reason=None if revocation is None else _REASONS.get(revocation.reason),
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, issuer.responder)
     if nonce is not None:

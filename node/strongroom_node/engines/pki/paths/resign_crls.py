@@ -48,7 +48,7 @@ async def resign_crls(engine: PKIEngine, request: Request) -> Response | None:
 
 def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries, Extensions, list[str]]:
     """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
-    found: CRLEntries = {}
+    crl_entries: CRLEntries = {}
     warnings = []
     for number, text in enumerate(texts):
         select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
@@ -61,16 +61,16 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
             raise BadRequest(f"failed decoding crl {number}: it is not a single PEM block with a CRL") from None
         if not is_ours:
             raise BadRequest(f"CRL index: {number} was not signed by requested issuer")
-        _check_entry_count(len(found) + len(entries))
+        _check_entry_count(len(crl_entries) + len(entries))
         for entry in entries:
-            known = found.setdefault(entry.serial_number, entry)
-            if known.revocation_date_utc != entry.revocation_date_utc:
-                shown = format_serial(entry.serial_number)
+            existing = crl_entries.setdefault(entry.serial_number, entry)
+            if existing.revocation_date_utc != entry.revocation_date_utc:
+                serial = format_serial(entry.serial_number)
                 warnings.append(
-                    f"Duplicate serial {shown} with different revocation times detected, using oldest revocation time"
+                    f"Duplicate serial {serial} with different revocation times detected, using oldest revocation time"
                 )
-                found[entry.serial_number] = min(known, entry, key=lambda each: each.revocation_date_utc)
-    return found, [], warnings
+                crl_entries[entry.serial_number] = min(existing, entry, key=lambda each: each.revocation_date_utc)
+    return crl_entries, [], warnings
 
 
 async def sign_revocation_list(engine: PKIEngine, request: Request) -> Response | None:
@@ -82,29 +82,29 @@ async def sign_revocation_list(engine: PKIEngine, request: Request) -> Response 
 
 def _parse_entries(certificates: object, more: object) -> tuple[CRLEntries, Extensions, list[str]]:
     """Parse the CRL entries and extensions of a request. Raises BadRequest."""
-    found: CRLEntries = {}
-    given = _require_objects(certificates, "revoked_certs")
-    _check_entry_count(len(given))
-    for number, each in enumerate(given):
+    crl_entries: CRLEntries = {}
+    raw_entries = _require_objects(certificates, "revoked_certs")
+    _check_entry_count(len(raw_entries))
+    for number, each in enumerate(raw_entries):
         serial = parse_serial(str(each.get("serial_number", "")))
         if serial is None:
             raise BadRequest(
                 f"failed parsing serial_number from entry {number}: it must have at most 40 hexadecimal digits"
             )
-        if serial in found:
+        if serial in crl_entries:
             raise BadRequest(f"duplicate serial number: {format_serial(serial)}, entry {number}")
         time = each.get("revocation_time", "")
         try:
             text = format_timestamp(time) if isinstance(time, int) else str(time)
             seconds = parse_timestamp(text, "revocation_time")  # the library fails on years before 1950
-            found[serial] = x509.RevokedCertificateBuilder(
+            crl_entries[serial] = x509.RevokedCertificateBuilder(
                 serial, to_datetime(seconds).replace(tzinfo=None), _parse_extensions(each.get("extensions"))
             ).build()
         except IssuanceRejected as refused:
             raise BadRequest(f"failed parsing revocation_time from entry {number}: {refused.refusal.text}") from None
         except (ValueError, OverflowError, OSError) as error:
             raise BadRequest(f"entry {number} cannot be encoded: {error}") from None
-    return found, _parse_extensions(more), []
+    return crl_entries, _parse_extensions(more), []
 
 
 def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
@@ -117,7 +117,7 @@ def _require_objects(value: object, field: str) -> list[dict[str, Any]]:
 
 def _parse_extensions(value: object) -> Extensions:
     """Parse extensions given as `id`, `critical` and `value` (base64 of DER)."""
-    found: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
+    parsed: dict[x509.ObjectIdentifier, x509.Extension[x509.ExtensionType]] = {}
     for each in _require_objects(value, "extensions"):
         try:
             kind = x509.ObjectIdentifier(str(each.get("id", "")))
@@ -126,11 +126,11 @@ def _parse_extensions(value: object) -> Extensions:
             raise BadRequest("an extension needs an id, such as 1.2.3.4, and a value in base64") from None
         if kind in _OURS:
             raise BadRequest(f"the extension {kind.dotted_string} is reserved: it is added to the CRL automatically")
-        if kind in found:
+        if kind in parsed:
             raise BadRequest(f"duplicate extension id: {kind.dotted_string}")
         is_critical = str(each.get("critical", "")).lower() in {"true", "1", "t"}
-        found[kind] = x509.Extension(kind, is_critical, x509.UnrecognizedExtension(kind, content))
-    return list(found.values())
+        parsed[kind] = x509.Extension(kind, is_critical, x509.UnrecognizedExtension(kind, content))
+    return list(parsed.values())
 
 
 def _check_entry_count(length: int) -> None:
@@ -139,7 +139,7 @@ def _check_entry_count(length: int) -> None:
 
 
 async def _handle_signing_request(
-    engine: PKIEngine, request: Request, read: Callable[..., tuple[CRLEntries, Extensions, list[str]]], *given: object
+    engine: PKIEngine, request: Request, read: Callable[..., tuple[CRLEntries, Extensions, list[str]]], *inputs: object
 ) -> Response:
     """Validate the common fields, then read the entries and sign the CRL off the event loop."""
     form = str(request.get("format")).lower()
@@ -161,7 +161,7 @@ async def _handle_signing_request(
     if base >= 0:
         fixed.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
-    der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, given)
+    der, warnings = await engine.system.run_long(_sign_crl, lister, fixed, (now, now + seconds), read, inputs)
     return Response(
         data={"crl": encode_base64(der) if form == "der" else encode_pem(LABEL, der) + "\n"}, warnings=warnings
     )
@@ -172,14 +172,14 @@ def _sign_crl(
     fixed: list[x509.ExtensionType],
     times: tuple[int, int],
     read: Callable[..., tuple[CRLEntries, Extensions, list[str]]],
-    given: tuple[object, ...],
+    inputs: tuple[object, ...],
 ) -> tuple[bytes, list[str]]:
     """Build and sign the CRL, and return its DER and any warnings. Raises BadRequest."""
-    entries, more, warnings = read(*given)
+    entries, more, warnings = read(*inputs)
     extensions = [x509.Extension(each.oid, isinstance(each, x509.DeltaCRLIndicator), each) for each in fixed]
-    begins, ends = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
+    begins, next_update = (to_datetime(seconds).replace(tzinfo=None) for seconds in times)
     builder = x509.CertificateRevocationListBuilder(
-        x509.Name([]), begins, ends, [*extensions, *more], list(entries.values())
+        x509.Name([]), begins, next_update, [*extensions, *more], list(entries.values())
     )
     private: Any = lister.signer.private
     template = builder.sign(private, **build_signing_options(private, lister.way)).tbs_certlist_bytes

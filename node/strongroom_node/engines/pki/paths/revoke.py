@@ -104,10 +104,10 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
         raise BadRequest("Must provide either the certificate or the serial to revoke; not both.")
     if number:
         serial = parse_serial(number)
-        found = None if serial is None else find_stored_certificate(engine, serial)
-        if found is None:
+        match = None if serial is None else find_stored_certificate(engine, serial)
+        if match is None:
             raise BadRequest(f"certificate with serial {number[:64]} not found.")
-        return found
+        return match
     text = require_pem_field(request, "certificate", "certificate data")
     block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
     try:
@@ -145,7 +145,7 @@ async def revoke_certificate(
 ) -> Response | None:
     """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
     serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
-    ends = int(certificate.not_valid_after_utc.timestamp())
+    not_after = int(certificate.not_valid_after_utc.timestamp())
     # A deleted issuer's certificates are revoked by another issuer of the same CA.
     signer_id = (
         issuer if issuer in engine.get_issuer_directory().names else await _find_signing_issuer(engine, certificate)
@@ -156,12 +156,14 @@ async def revoke_certificate(
             f"adding issuer (id: {issuer}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
         )
     with engine.view.transaction() as tx:
-        known = tx.get_checked(REVOKED + serial, records.decode_revoked)
-        if known is None:
-            if ends < now and not config.allow_expired_cert_revocation:
+        revocation = tx.get_checked(REVOKED + serial, records.decode_revoked)
+        if revocation is None:
+            if not_after < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
-            known = RevocationRecord(authority=signer.ca_id, time=now, ends=ends, issuer=issuer, reason=reason)
-            _record_revocation(tx, certificate.serial_number, known)
+            revocation = RevocationRecord(
+                authority=signer.ca_id, time=now, ends=not_after, issuer=issuer, reason=reason
+            )
+            _record_revocation(tx, certificate.serial_number, revocation)
             if tx.get(CERTIFICATES + serial) is None:
                 put_certificate(
                     tx,
@@ -169,22 +171,24 @@ async def revoke_certificate(
                         to_issued_certificate(certificate), issuer, extract_indexed_names(certificate)
                     ),
                 )
-        elif known.authority != signer.ca_id:
+        elif revocation.authority != signer.ca_id:
             raise BadRequest(_SERIAL_CONFLICT)
     await tx.commit()
-    response = Response(data={**describe_revocation(known), "state": "revoked"})
-    if not await _ensure_on_crl(engine, signer.ca_id, ends, serial):
+    response = Response(data={**describe_revocation(revocation), "state": "revoked"})
+    if not await _ensure_on_crl(engine, signer.ca_id, not_after, serial):
         response.warn(_NO_CRL)
     if not has_crl_sign(signer.certificate):
         response.warn(NO_CRL_SIGN.format(signer_id))
     return response
 
 
-def _record_revocation(tx: Transaction, number: int, known: RevocationRecord) -> None:
+def _record_revocation(tx: Transaction, number: int, revocation: RevocationRecord) -> None:
     """Store a revocation under its serial number, and as a pending entry for the next CRL."""
     serial = format_serial_key(number)
-    tx.put(REVOKED + serial, records.encode(known))
-    put_pending_entry(tx, known.authority, known.ends, serial, encode_entry(number, known.time, known.reason))
+    tx.put(REVOKED + serial, records.encode(revocation))
+    put_pending_entry(
+        tx, revocation.authority, revocation.ends, serial, encode_entry(number, revocation.time, revocation.reason)
+    )
 
 
 async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: str) -> bool:
@@ -202,16 +206,16 @@ async def _ensure_on_crl(engine: PKIEngine, authority: str, ends: int, serial: s
     return True
 
 
-def describe_revocation(known: RevocationRecord) -> dict[str, Any]:
+def describe_revocation(revocation: RevocationRecord) -> dict[str, Any]:
     """Return the revocation time fields of a response."""
-    return {"revocation_time": known.time, "revocation_time_rfc3339": format_timestamp(known.time)}
+    return {"revocation_time": revocation.time, "revocation_time_rfc3339": format_timestamp(revocation.time)}
 
 
 async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke an issuer: it can no longer issue, and its parent CA lists it on a CRL if that CA is in this mount."""
     with engine.view.transaction() as tx:
-        known = load_directory(tx, ISSUER_DIRECTORY)
-        name = find_issuer(known, request.fields["issuer_ref"])
+        directory = load_directory(tx, ISSUER_DIRECTORY)
+        name = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, name)
         revoked = issuer.stored.revoked or engine.now()
         if not issuer.stored.revoked:

@@ -131,8 +131,8 @@ def _check_times(role: Role) -> None:
         raise BadRequest(refused.refusal.text) from None
 
 
-def _parse_cn_validations(given: tuple[str, ...]) -> tuple[str, ...]:
-    kinds = tuple(kind.lower() for kind in given) or ("email", "hostname")
+def _parse_cn_validations(validations: tuple[str, ...]) -> tuple[str, ...]:
+    kinds = tuple(kind.lower() for kind in validations) or ("email", "hostname")
     if strange := [kind for kind in kinds if kind not in {"email", "hostname", "disabled"}]:
         raise BadRequest(f"cn_validations value incorrect: unknown type: `{strange[0][:64]}`")
     if len(set(kinds)) != len(kinds):

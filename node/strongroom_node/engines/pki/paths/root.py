@@ -106,19 +106,21 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     allowed, addresses = await _check_names(engine, request, role), _resolve_root_urls(engine)
     contents, _ = await engine.system.run_blocking(build_ca_template, request, role, allowed, addresses)
     private = await _select_key(engine, request)
-    way, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
+    options, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
     contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
-    signing = _create_signer(contents, private).sign_certificate(contents, generate_serial(engine.now()), key_der, way)
-    made = await engine.run_steps(private, signing)
-    certificate = ParsedCertificate(made.der)
+    signing = _create_signer(contents, private).sign_certificate(
+        contents, generate_serial(engine.now()), key_der, options
+    )
+    issued = await engine.run_steps(private, signing)
+    certificate = ParsedCertificate(issued.der)
     with engine.view.transaction() as tx:
         key, _ = add_key(tx, private, request.get("key_name", ""))
-        issuer, _ = add_issuer(tx, certificate, name, _name_signature_algorithm(private, way))
-        put_certificate(tx, build_storage_entries(made, issuer, extract_indexed_names(certificate)))
+        issuer, _ = add_issuer(tx, certificate, name, _name_signature_algorithm(private, options))
+        put_certificate(tx, build_storage_entries(issued, issuer, extract_indexed_names(certificate)))
         key_name = load_directory(tx, KEY_DIRECTORY).names[key]
     await tx.commit()
     await publish_missing_crls(engine)
-    data = build_certificate_data(made, encode_pem("CERTIFICATE", made.der), (), form)
+    data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), form)
     _add_exported(data, request, private, form)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
     response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
@@ -156,11 +158,11 @@ def _parse_signing_options(request: Request, private: PrivateKey) -> RSASignatur
     )
 
 
-def _name_signature_algorithm(private: PrivateKey, way: RSASignatureOptions) -> str:
+def _name_signature_algorithm(private: PrivateKey, options: RSASignatureOptions) -> str:
     """Return the name of the root's signature algorithm, which its CRLs will also use."""
     kind: KeySpec = keypair.get_key_spec(private)
     if kind.type == "rsa":
-        return f"SHA{way.hash_bits or 256}WithRSA{'PSS' if way.use_pss else ''}"
+        return f"SHA{options.hash_bits or 256}WithRSA{'PSS' if options.use_pss else ''}"
     return "Ed25519" if kind.type == "ed25519" else f"ECDSAWithSHA{min(max(kind.bits, 256), 512)}"
 
 
@@ -184,8 +186,8 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     text = encode_pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
     _add_exported(data, request, private, form)
-    shown = data.pop("certificate")
-    response = Response(data={"csr": strip_pem_armor(text) if form == "der" else shown, "key_id": key, **data})
+    csr_text = data.pop("certificate")
+    response = Response(data={"csr": strip_pem_armor(text) if form == "der" else csr_text, "key_id": key, **data})
     response.warnings += [*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)]
     if ExtensionOID.NAME_CONSTRAINTS in contents.extensions or request.get("max_path_length", -1) >= 0:
         response.warn("The CSR only requests its constraints: sign it with use_csr_values=true, or repeat them there.")

@@ -45,21 +45,21 @@ async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
     details = {text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) for text in serials}
     if response is not None and details:
-        response.data = {"keys": serials, "key_info": {text: found for text, found in details.items() if found}}
+        response.data = {"keys": serials, "key_info": {text: detail for text, detail in details.items() if detail}}
     return response
 
 
-def _list_serials(engine: PKIEngine, request: Request, folder: str, most: int) -> Response | None:
+def _list_serials(engine: PKIEngine, request: Request, prefix: str, most: int) -> Response | None:
     after, limit = request.page
     start = parse_serial(after) if after else None
     if after and start is None:
         raise BadRequest("after is not a valid serial number")
-    wanted = most if limit < 0 else min(limit, most)
-    keys = engine.view.list_page(folder, "" if start is None else format_serial_key(start), wanted + 1)
-    response = listing([format_serial(int(key, 16)) for key in keys[:wanted]])
-    if response is not None and len(keys) > wanted and wanted == most:
+    page_size = most if limit < 0 else min(limit, most)
+    keys = engine.view.list_page(prefix, "" if start is None else format_serial_key(start), page_size + 1)
+    response = listing([format_serial(int(key, 16)) for key in keys[:page_size]])
+    if response is not None and len(keys) > page_size and page_size == most:
         response.warn(
-            f"these are the first {most}: request the rest with after={format_serial(int(keys[wanted - 1], 16))}"
+            f"these are the first {most}: request the rest with after={format_serial(int(keys[page_size - 1], 16))}"
         )
     return response
 
@@ -95,10 +95,10 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
     now, limit = engine.now(), min(max(1, request.get("limit")), DETAILS_MAX)
     until = _parse_time_field(request, "ends_before")
     issuer = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
-    found: dict[str, dict[str, Any]] = {}
+    results: dict[str, dict[str, Any]] = {}
     last, seen, latest = "", set[str](), dict[str, list[str]]()
     for number, cursor in enumerate(_scan_index(engine, request, now)):
-        if len(found) == limit or number == DETAILS_MAX:
+        if len(results) == limit or number == DETAILS_MAX:
             break
         last, serial = cursor, cursor.rpartition("/")[2]
         packed = None if serial in seen else engine.view.get(CERTIFICATES + serial)
@@ -109,18 +109,18 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
         if (issuer and stored.issuer != issuer) or (request.has("role") and stored.role != request.fields["role"]):
             continue
         certificate = ParsedCertificate(stored.certificate)
-        ends = int(certificate.not_valid_after_utc.timestamp())
-        if ends < now or (until and ends >= until):
+        not_after = int(certificate.not_valid_after_utc.timestamp())
+        if not_after < now or (until and not_after >= until):
             if until and not request.has("name"):
                 last = ""
                 break  # the remaining certificates expire even later
             continue
-        if request.get("unreplaced", False) and _is_replaced(engine, certificate, ends, latest):
+        if request.get("unreplaced", False) and _is_replaced(engine, certificate, not_after, latest):
             continue
-        found[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
+        results[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
         last = ""
-    return Response(data={"keys": list(found), "key_info": found, "after": last})
+    return Response(data={"keys": list(results), "key_info": results, "after": last})
 
 
 def _parse_time_field(request: Request, field: str) -> int:
@@ -138,20 +138,22 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
     A certificate can appear several times under a name. Without a name, the keys are ordered by expiry.
     """
     after = str(request.get("after", ""))
-    folder = EXPIRY_INDEX.rstrip("/")
+    prefix = EXPIRY_INDEX.rstrip("/")
     if request.has("name"):
         name = request.fields["name"].lower().rstrip(".")
         if parse_ip_address(name) is None and not is_host(name):
             raise BadRequest("name is neither a host name nor an IP address")
-        folder = NAME_INDEX + build_name_prefix(name)
+        prefix = NAME_INDEX + build_name_prefix(name)
     else:
         after = after or f"{now:010x}"
-    while keys := engine.view.walk(folder, after, SCAN_KEYS_MAX):
+    while keys := engine.view.walk(prefix, after, SCAN_KEYS_MAX):
         yield from keys
         after = keys[-1]
 
 
-def _is_replaced(engine: PKIEngine, certificate: ParsedCertificate, ends: int, latest: dict[str, list[str]]) -> bool:
+def _is_replaced(
+    engine: PKIEngine, certificate: ParsedCertificate, not_after: int, latest: dict[str, list[str]]
+) -> bool:
     """Return whether an unrevoked certificate that expires later covers all names of this one.
 
     `latest` caches the most recent serial numbers for each name.
@@ -159,20 +161,20 @@ def _is_replaced(engine: PKIEngine, certificate: ParsedCertificate, ends: int, l
     names = extract_indexed_names(certificate)
     if not names:
         return False
-    own = format_serial_key(certificate.serial_number)
-    since = own[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
-    folder = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
-    if folder not in latest:
-        serials = [name for name in engine.view.list_page(folder) if not name.endswith("/")]  # skip subdomains
-        latest[folder] = serials[: -SUCCESSORS_MAX - 1 : -1]
-    for serial in latest[folder]:
+    own_serial = format_serial_key(certificate.serial_number)
+    since = own_serial[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
+    prefix = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
+    if prefix not in latest:
+        serials = [name for name in engine.view.list_page(prefix) if not name.endswith("/")]  # skip subdomains
+        latest[prefix] = serials[: -SUCCESSORS_MAX - 1 : -1]
+    for serial in latest[prefix]:
         if serial < since:
             break
-        if serial == own or engine.view.index_of(REVOKED + serial):
+        if serial == own_serial or engine.view.index_of(REVOKED + serial):
             continue
         if all(engine.view.index_of(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
             other = records.decode_certificate(engine.view.get(CERTIFICATES + serial) or b"")
-            if ParsedCertificate(other.certificate).not_valid_after_utc.timestamp() > ends:
+            if ParsedCertificate(other.certificate).not_valid_after_utc.timestamp() > not_after:
                 return True
     return False
 

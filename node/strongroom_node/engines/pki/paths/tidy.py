@@ -157,10 +157,10 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verifie
     keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.at, PAGE_MAX) if key < last]
     certificates = revocations = 0
     for key in keys:
-        moment, _, serial = key.partition("/")
-        ends, is_revoked = int(moment, 16), tx.get(REVOKED + serial) is not None
-        if _is_due(options, ends, now, is_revoked=is_revoked):
-            delete_certificate(tx, ends, serial)
+        expiry_hex, _, serial = key.partition("/")
+        not_after, is_revoked = int(expiry_hex, 16), tx.get(REVOKED + serial) is not None
+        if _is_due(options, not_after, now, is_revoked=is_revoked):
+            delete_certificate(tx, not_after, serial)
             if is_revoked:
                 tx.delete(REVOKED + serial)
             revocations += is_revoked
@@ -190,27 +190,27 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verifie
     return msgspec.structs.replace(status, state="Finished", finished=now)
 
 
-def _is_due(options: TidyOptions, ends: int, now: int, *, is_revoked: bool) -> bool:
+def _is_due(options: TidyOptions, not_after: int, now: int, *, is_revoked: bool) -> bool:
     """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
     if not is_revoked:
-        return options.tidy_cert_store and ends < now - options.safety_buffer
-    return options.tidy_revoked_certs and ends < now - (options.revoked_safety_buffer or options.safety_buffer)
+        return options.tidy_cert_store and not_after < now - options.safety_buffer
+    return options.tidy_revoked_certs and not_after < now - (options.revoked_safety_buffer or options.safety_buffer)
 
 
 def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions, now: int) -> list[str]:
     """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
     if not options.tidy_expired_issuers:
         return []
-    known, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
-    return [name for name in known.names if name != known.default and load_issuer(store, name).ends < cutoff]
+    directory, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
+    return [name for name in directory.names if name != directory.default and load_issuer(store, name).ends < cutoff]
 
 
 async def run_periodic_tidy(engine: PKIEngine) -> None:
     """Start auto-tidy if it is due, and continue a running operation. Runs about once a minute on the active node."""
-    status, wanted = load_tidy_status(engine), load_auto_tidy_config(engine)
-    is_due = engine.now() - status.finished >= wanted.interval_duration
-    if wanted.enabled and status.state != _RUNNING and is_due:
-        await begin_tidy(engine, wanted.options)
+    status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
+    is_due = engine.now() - status.finished >= config.interval_duration
+    if config.enabled and status.state != _RUNNING and is_due:
+        await begin_tidy(engine, config.options)
     await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)
 
 
@@ -298,13 +298,13 @@ def _describe_options(options: TidyOptions) -> dict[str, Any]:
     return {**data, "revoked_safety_buffer": options.revoked_safety_buffer or options.safety_buffer}
 
 
-def _describe_auto_tidy(wanted: AutoTidyConfig) -> dict[str, Any]:
+def _describe_auto_tidy(config: AutoTidyConfig) -> dict[str, Any]:
     return {
-        **_describe_options(wanted.options),
-        "enabled": wanted.enabled,
-        "interval_duration": wanted.interval_duration,
-        "min_startup_backoff_duration": wanted.min_startup_backoff_duration,
-        "max_startup_backoff_duration": wanted.max_startup_backoff_duration,
+        **_describe_options(config.options),
+        "enabled": config.enabled,
+        "interval_duration": config.interval_duration,
+        "min_startup_backoff_duration": config.min_startup_backoff_duration,
+        "max_startup_backoff_duration": config.max_startup_backoff_duration,
     }
 
 
@@ -326,17 +326,17 @@ async def write_auto_tidy(engine: PKIEngine, request: Request) -> Response | Non
 
 def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTidyConfig:
     before = before or AutoTidyConfig()
-    wanted = apply_request_fields(
+    config = apply_request_fields(
         before, request, options=_update_options(before.options, request), **_read_seconds(request, AutoTidyConfig)
     )
-    if wanted.enabled and not wanted.options.has_target:
+    if config.enabled and not config.options.has_target:
         raise BadRequest(
             "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "
             f"({' / '.join(TARGETS)})."
         )
-    if wanted.interval_duration < 1:
+    if config.interval_duration < 1:
         raise BadRequest("interval_duration must be at least a second")
-    return wanted
+    return config
 
 
 _SMALL_STEPS: Final = "tidy works in small steps between other requests, so it needs no delay"

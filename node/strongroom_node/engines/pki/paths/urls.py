@@ -49,10 +49,10 @@ def expand_url(text: str, issuer: str, cluster: ClusterURLs) -> str:
     """Expand the templates in a URL. Raise BadRequest if one has no value."""
     values = {"issuer_id": issuer, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
 
-    def value_of(found: re.Match[str]) -> str:
-        if not values[found[1]]:
-            raise BadRequest(f"unable to expand {{{{{found[1]}}}}} in a URL: it has no value; see config/cluster")
-        return values[found[1]]
+    def value_of(match: re.Match[str]) -> str:
+        if not values[match[1]]:
+            raise BadRequest(f"unable to expand {{{{{match[1]}}}}} in a URL: it has no value; see config/cluster")
+        return values[match[1]]
 
     return _TEMPLATE.sub(value_of, text)
 
@@ -69,24 +69,24 @@ def expand_urls(addresses: CertificateURLs, issuer: str, cluster: ClusterURLs) -
 
 def resolve_issuer_urls(engine: PKIEngine, name: str, issuer: LoadedIssuer) -> CertificateURLs:
     """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
-    own = issuer.stored.addresses
-    if own is None or not own.has_urls:
-        own = engine.get_mount_urls()
-    return expand_urls(own, name, engine.get_cluster_config()) if own.enable_templating else own
+    issuer_urls = issuer.stored.addresses
+    if issuer_urls is None or not issuer_urls.has_urls:
+        issuer_urls = engine.get_mount_urls()
+    return expand_urls(issuer_urls, name, engine.get_cluster_config()) if issuer_urls.enable_templating else issuer_urls
 
 
 def update_urls(before: CertificateURLs, request: Request, templating: str) -> CertificateURLs:
     """Apply a request's changes to the URLs. `templating` names the field that enables templates. Raises BadRequest."""
-    given: dict[str, Any] = {name: tuple(request.fields[name]) for name in URL_LIST_NAMES if request.has(name)}
+    changes: dict[str, Any] = {name: tuple(request.fields[name]) for name in URL_LIST_NAMES if request.has(name)}
     if request.has(templating):
-        given["enable_templating"] = request.fields[templating]
-    after = msgspec.structs.replace(before, **given)
+        changes["enable_templating"] = request.fields[templating]
+    after = msgspec.structs.replace(before, **changes)
     example = ClusterURLs(path="https://example.com/v1/pki", aia_path="http://example.com/v1/pki")
-    shown = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
+    expanded = expand_urls(after, "00000000-0000-4000-8000-000000000000", example)
     for name in URL_LIST_NAMES:
         if len(getattr(after, name)) > URLS_MAX:
             raise BadRequest(f"{name} has more than {URLS_MAX} URLs")
-        for written, url in zip(getattr(after, name), getattr(shown, name), strict=True):
+        for written, url in zip(getattr(after, name), getattr(expanded, name), strict=True):
             if not is_url(url):
                 raise BadRequest(
                     f"invalid URL found in Authority Information Access (AIA) parameter {name}: {written[:200]}"
@@ -118,14 +118,14 @@ async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs:
-    given = {name: request.fields[name].rstrip("/") for name in ("path", "aia_path") if request.has(name)}
-    for name, url in given.items():
+    changes = {name: request.fields[name].rstrip("/") for name in ("path", "aia_path") if request.has(name)}
+    for name, url in changes.items():
         if url and not is_url(url):
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
     before = before or ClusterURLs()
-    written = before.as_written | {name: request.fields[name] for name in given}
+    written = before.as_written | {name: request.fields[name] for name in changes}
     return apply_request_fields(
-        before, request, **given, as_written={name: url for name, url in written.items() if url[-1:] == "/"}
+        before, request, **changes, as_written={name: url for name, url in written.items() if url[-1:] == "/"}
     )
 
 

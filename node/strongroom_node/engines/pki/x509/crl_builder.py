@@ -93,20 +93,20 @@ def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -
 class IncrementalSigner:
     """An incremental signature over a CRL. Ed25519 cannot sign a digest, so its input is buffered."""
 
-    def __init__(self, signer: CASigner, way: RSASignatureOptions) -> None:
+    def __init__(self, signer: CASigner, options: RSASignatureOptions) -> None:
         """Start with empty input."""
         self._private = signer.private
-        self._options = build_signing_options(signer.private, way)
+        self._options = build_signing_options(signer.private, options)
         algorithm = self._options["algorithm"]
         self._hash = hashes.Hash(algorithm) if algorithm else None
         self._pieces: list[bytes] = []
 
-    def update(self, piece: bytes) -> None:
+    def update(self, chunk: bytes) -> None:
         """Append bytes to the input."""
         if self._hash is None:
-            self._pieces.append(piece)
+            self._pieces.append(chunk)
         else:
-            self._hash.update(piece)
+            self._hash.update(chunk)
 
     def sign(self) -> bytes:
         """Sign the accumulated input."""
@@ -119,10 +119,10 @@ class IncrementalSigner:
         return private.sign(digest, self._options.get("rsa_padding", padding.PKCS1v15()), kind)
 
 
-def build_crl(signer: CASigner, way: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]) -> bytes:
+def build_crl(signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]) -> bytes:
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
-    signing = IncrementalSigner(signer, way)
+    signing = IncrementalSigner(signer, options)
     signing.update(encode_tbs_prefix(frame, len(body)) + body + frame.after)
     start, end = encode_crl_envelope(frame, len(body), signing.sign())
     return start + body + end

@@ -73,10 +73,10 @@ def encode_bit_string(content: bytes) -> bytes:
 @lru_cache(maxsize=_CACHED_TIMES_MAX)
 def encode_time(seconds: int) -> bytes:
     """Encode Unix seconds as an X.509 Time. Cached: certificates issued in one second mostly share both times."""
-    moment = gmtime(seconds)  # three times as fast as `datetime`
+    utc = gmtime(seconds)  # three times as fast as `datetime`
     if _UTC_TIME_START <= seconds < _UTC_TIME_END:
-        return encode_element(UTC_TIME, strftime("%y%m%d%H%M%SZ", moment).encode())
-    return encode_element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", moment).encode())
+        return encode_element(UTC_TIME, strftime("%y%m%d%H%M%SZ", utc).encode())
+    return encode_element(GENERALIZED_TIME, strftime("%Y%m%d%H%M%SZ", utc).encode())
 
 
 def encode_extension(value: x509.ExtensionType, *, critical: bool = False) -> bytes:

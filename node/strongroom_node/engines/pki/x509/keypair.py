@@ -88,11 +88,11 @@ def _classify_key_class(kind: Any) -> str:
 
 def get_key_spec(key: Any) -> KeySpec:
     """Return the type and size of a key. Raise BadRequest if the type is not supported."""
-    found = get_key_type(key)
-    if found == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
+    key_type = get_key_type(key)
+    if key_type == "ec" and (kind := _ON_CURVE.get(key.curve.name)) is not None:
         return kind
-    if found in {"rsa", "ed25519"}:
-        return KeySpec(found, key.key_size if found == "rsa" else 0)
+    if key_type in {"rsa", "ed25519"}:
+        return KeySpec(key_type, key.key_size if key_type == "rsa" else 0)
     raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve or ed25519")
 
 

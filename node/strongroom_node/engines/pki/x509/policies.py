@@ -65,6 +65,6 @@ def parse_policy(text: str) -> x509.PolicyInformation:
         raise BadRequest(f"policy_identifiers: a notice can have at most {NOTICE_CHARACTERS_MAX} characters")
     if not policy.cps.isascii() or not policy.cps.isprintable():
         raise BadRequest("policy_identifiers: cps must be a URL in ASCII")
-    said: list[str | x509.UserNotice] = [policy.cps] if policy.cps else []
-    said += [x509.UserNotice(None, policy.notice)] if policy.notice else []
-    return x509.PolicyInformation(parse_oid(policy.oid), said or None)
+    qualifiers: list[str | x509.UserNotice] = [policy.cps] if policy.cps else []
+    qualifiers += [x509.UserNotice(None, policy.notice)] if policy.notice else []
+    return x509.PolicyInformation(parse_oid(policy.oid), qualifiers or None)

@@ -73,10 +73,10 @@ class CASigner:
         return self.name.public_bytes(), der.encode_extension(self.key_id)
 
     def sign_certificate(
-        self, contents: CertificateTemplate, serial: int, key: bytes, way: RSASignatureOptions
+        self, contents: CertificateTemplate, serial: int, key: bytes, options: RSASignatureOptions
     ) -> Steps[IssuedCertificate]:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
-        algorithm, _ = self._resolve_algorithm(way)
+        algorithm, _ = self._resolve_algorithm(options)
         issuer, key_id = self.encoded_issuer
         own_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in contents.extensions:
@@ -95,13 +95,13 @@ class CASigner:
         )
         body = der.encode_element(der.SEQUENCE, b"".join(fields))
         yield
-        signature = self.sign(body, way)
+        signature = self.sign(body, options)
         yield
         return IssuedCertificate(
             der.encode_element(der.SEQUENCE, body + algorithm + der.encode_bit_string(signature)), serial, contents.ends
         )
 
-    def sign_csr(self, extensions: Extensions, way: RSASignatureOptions) -> bytes:
+    def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> bytes:
         """Create a CSR (RFC 2986, section 4) for the signer's own name and key."""
         attributes = b""
         if extensions:
@@ -111,32 +111,32 @@ class CASigner:
         fields = (der.encode_integer(0), self.name.public_bytes(), key, der.encode_element(ATTRIBUTES_TAG, attributes))
         body = der.encode_element(der.SEQUENCE, b"".join(fields))
         return der.encode_element(
-            der.SEQUENCE, body + self._resolve_algorithm(way)[0] + der.encode_bit_string(self.sign(body, way))
+            der.SEQUENCE, body + self._resolve_algorithm(options)[0] + der.encode_bit_string(self.sign(body, options))
         )
 
-    def sign(self, body: bytes, way: RSASignatureOptions) -> bytes:
+    def sign(self, body: bytes, options: RSASignatureOptions) -> bytes:
         """Sign the encoded body of a certificate, CSR or CRL."""
-        return self.private.sign(body, *self._resolve_algorithm(way)[1])
+        return self.private.sign(body, *self._resolve_algorithm(options)[1])
 
     def _resolve_algorithm(self, way: RSASignatureOptions) -> tuple[bytes, tuple[Any, ...]]:
         """Return the DER algorithm identifier and the arguments for `sign`. The first call signs a dummy CSR."""
-        found = self._ways.get(way)
-        if found is None:
+        cached = self._ways.get(way)
+        if cached is None:
             options = build_signing_options(self.private, way)
             tried = x509.CertificateSigningRequestBuilder(_EMPTY_NAME).sign(self.private, **options)
             algorithm = der.get_member(tried.public_bytes(Encoding.DER), 1)
-            found = self._ways[way] = algorithm, _build_sign_arguments(self.private, options)
-        return found
+            cached = self._ways[way] = algorithm, _build_sign_arguments(self.private, options)
+        return cached
 
 
-def build_signing_options(key: PrivateKey, way: RSASignatureOptions) -> dict[str, Any]:
+def build_signing_options(key: PrivateKey, options: RSASignatureOptions) -> dict[str, Any]:
     """Return the signing arguments for the library's builders. Raise BadRequest for an unsupported hash."""
     if isinstance(key, ed25519.Ed25519PrivateKey):
         return {"algorithm": None}
     if isinstance(key, ec.EllipticCurvePrivateKey):
         return {"algorithm": HASHES[min(max(key.key_size, 256), 512)]}
-    chosen = HASHES[validate_hash_bits("rsa", way.hash_bits)]
-    if not way.use_pss:
+    chosen = HASHES[validate_hash_bits("rsa", options.hash_bits)]
+    if not options.use_pss:
         return {"algorithm": chosen}
     return {"algorithm": chosen, "rsa_padding": padding.PSS(padding.MGF1(chosen), padding.PSS.DIGEST_LENGTH)}
 

@@ -129,9 +129,9 @@ def list_unknown_usages(role: Role) -> list[str]:
     """Return a warning for each key usage of a role that has no effect."""
     return [
         f'unknown {field} "{name[:64]}" was ignored'
-        for field, known in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED))
+        for field, supported in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED))
         for name in getattr(role, field)
-        if name.strip() and name.strip().lower() not in known
+        if name.strip() and name.strip().lower() not in supported
     ]
 
 
@@ -162,15 +162,19 @@ def encode_url_extensions(addresses: CertificateURLs) -> Extensions:
     """Encode the AIA, CRL distribution points and freshest CRL extensions. The result is cached: do not modify it."""
     places = [(AuthorityInformationAccessOID.OCSP, url) for url in addresses.ocsp_servers]
     places += [(AuthorityInformationAccessOID.CA_ISSUERS, url) for url in addresses.issuing_certificates]
-    made: Extensions = {}
+    extensions: Extensions = {}
     if places:
         access = [x509.AccessDescription(kind, x509.UniformResourceIdentifier(url)) for kind, url in places]
-        _add_extension(made, x509.AuthorityInformationAccess(access))
+        _add_extension(extensions, x509.AuthorityInformationAccess(access))
     if addresses.crl_distribution_points:
-        _add_extension(made, x509.CRLDistributionPoints(_build_distribution_points(addresses.crl_distribution_points)))
+        _add_extension(
+            extensions, x509.CRLDistributionPoints(_build_distribution_points(addresses.crl_distribution_points))
+        )
     if addresses.delta_crl_distribution_points:
-        _add_extension(made, x509.FreshestCRL(_build_distribution_points(addresses.delta_crl_distribution_points)))
-    return made
+        _add_extension(
+            extensions, x509.FreshestCRL(_build_distribution_points(addresses.delta_crl_distribution_points))
+        )
+    return extensions
 
 
 def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
@@ -222,5 +226,5 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
         add_basic_constraints(extensions, BasicConstraints(is_ca=False), critical=is_critical)
 
 
-def _add_extension(made: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
-    made[extension.oid] = der.encode_extension(extension, critical=critical)
+def _add_extension(extensions: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:
+    extensions[extension.oid] = der.encode_extension(extension, critical=critical)

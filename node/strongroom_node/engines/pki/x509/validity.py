@@ -63,13 +63,13 @@ class ValidityPeriod(msgspec.Struct, frozen=True):
 def parse_timestamp(text: str, field: str) -> int:
     """Parse an RFC 3339 timestamp into Unix seconds. Raises IssuanceRejected."""
     try:
-        moment = datetime.fromisoformat(text)
+        parsed = datetime.fromisoformat(text)
     except ValueError:
-        moment = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is rejected below
-    if moment.tzinfo is None or not _EARLIEST <= (seconds := int(moment.timestamp())) <= _LATEST:
-        shown = text[:64]
+        parsed = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is rejected below
+    if parsed.tzinfo is None or not _EARLIEST <= (seconds := int(parsed.timestamp())) <= _LATEST:
+        excerpt = text[:64]
         raise IssuanceRejected(
-            f'parsing time "{shown}" as "2006-01-02T15:04:05Z07:00": cannot parse "{shown}" as "2006"',
+            f'parsing time "{excerpt}" as "2006-01-02T15:04:05Z07:00": cannot parse "{excerpt}" as "2006"',
             f"{field}: a timestamp must look like 2030-01-31T00:00:00Z",
         )
     return seconds
@@ -80,34 +80,36 @@ def format_timestamp(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def compute_validity(role: Role, wish: ValidityRequest, limits: ValidityLimits, now: int) -> ValidityPeriod:
+def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLimits, now: int) -> ValidityPeriod:
     """Compute the validity period of a certificate. Raises IssuanceRejected."""
-    begins, backdating = _choose_not_before(role, wish, now)
-    ends, warnings = _choose_not_after(role, wish, limits, now)
+    begins, backdating = _choose_not_before(role, requested, now)
+    not_after, warnings = _choose_not_after(role, requested, limits, now)
     if limits.issuer_ends is not None:
-        ends = _limit_to_issuer_expiry(ends, limits.issuer_ends, limits.behavior, now)
-    if role.not_after_bound not in NOT_AFTER_BOUNDS and ends > parse_timestamp(role.not_after_bound, "not_after_bound"):
+        not_after = _limit_to_issuer_expiry(not_after, limits.issuer_ends, limits.behavior, now)
+    if role.not_after_bound not in NOT_AFTER_BOUNDS and not_after > parse_timestamp(
+        role.not_after_bound, "not_after_bound"
+    ):
         raise IssuanceRejected(
             f"not_after_bound is set to {role.not_after_bound}. Cannot satisfy request as that would result in "
-            f"notAfter of {format_timestamp(ends)} that is beyond the maximum timestamp of {role.not_after_bound}",
+            f"notAfter of {format_timestamp(not_after)} that is beyond the maximum timestamp of {role.not_after_bound}",
             f"not_after_bound: certificates must expire by {role.not_after_bound}",
         )
-    return ValidityPeriod(begins, ends, warnings + backdating)
+    return ValidityPeriod(begins, not_after, warnings + backdating)
 
 
-def _choose_not_before(role: Role, wish: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
+def _choose_not_before(role: Role, requested: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
     """Return the start of the validity period, and warnings. Raises IssuanceRejected."""
     default = max(now - (role.not_before_duration or 30), _EARLIEST)
     if role.not_before:
         return parse_timestamp(role.not_before, "not_before"), ()
-    if not wish.not_before:
+    if not requested.not_before:
         return default, ()
     if role.not_before_bound == "forbid":
         raise IssuanceRejected(
             "not_before_bound is set to forbid. not_before cannot be provided.",
             "not_before_bound: the role forbids setting not_before",
         )
-    begins = parse_timestamp(wish.not_before, "not_before")
+    begins = parse_timestamp(requested.not_before, "not_before")
     if role.not_before_bound == "duration" and begins < now - role.not_before_duration:
         raise IssuanceRejected(
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of "
@@ -125,54 +127,54 @@ def _choose_not_before(role: Role, wish: ValidityRequest, now: int) -> tuple[int
 
 
 def _choose_not_after(
-    role: Role, wish: ValidityRequest, limits: ValidityLimits, now: int
+    role: Role, requested: ValidityRequest, limits: ValidityLimits, now: int
 ) -> tuple[int, tuple[str, ...]]:
-    if wish.not_after and not role.not_after and role.not_after_bound == "forbid":
+    if requested.not_after and not role.not_after and role.not_after_bound == "forbid":
         raise IssuanceRejected(
             "not_after_bound is set to forbid. not_after cannot be provided.",
             "not_after_bound: the role forbids setting not_after",
         )
-    fixed = role.not_after or wish.not_after
-    ends = parse_timestamp(fixed, "not_after") if fixed else 0
-    if wish.ttl and fixed:
+    fixed = role.not_after or requested.not_after
+    not_after = parse_timestamp(fixed, "not_after") if fixed else 0
+    if requested.ttl and fixed:
         raise IssuanceRejected(
             "Either ttl or not_after should be provided. Both should not be provided in the same request.",
             "ttl: it cannot be combined with not_after of the request or the role",
         )
-    ttl, longest = wish.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
+    ttl, longest = requested.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
     warnings: tuple[str, ...] = ()
     if ttl > longest:
         warnings, ttl = _format_ttl_warning(ttl, longest), longest
     if not fixed:
         return now + ttl, warnings
-    if role.not_after_bound == "ttl-limited" and not role.not_after and ends > now + ttl:
+    if role.not_after_bound == "ttl-limited" and not role.not_after and not_after > now + ttl:
         raise IssuanceRejected(
             "not_after_bound is set to ttl-limited. Cannot satisfy request as that would result in notAfter of "
-            f"{format_timestamp(ends)} that is beyond the TTL of {format_duration(ttl)}",
+            f"{format_timestamp(not_after)} that is beyond the TTL of {format_duration(ttl)}",
             "not_after_bound: the validity cannot exceed the role's ttl",
         )
-    return ends, () if wish.not_after else warnings
+    return not_after, () if requested.not_after else warnings
 
 
 @lru_cache(maxsize=_WARNINGS_MAX)
 def _format_ttl_warning(ttl: int, longest: int) -> tuple[str, ...]:
     """Format the warning for a capped TTL. Cached: a role with only `max_ttl` causes it on nearly every request."""
-    shown = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}"'
-    return (f"{shown}, so maxTTL is being used",)
+    message = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(longest)}"'
+    return (f"{message}, so maxTTL is being used",)
 
 
-def _limit_to_issuer_expiry(ends: int, issuer_ends: int, behavior: str, now: int) -> int:
+def _limit_to_issuer_expiry(not_after: int, issuer_ends: int, behavior: str, now: int) -> int:
     if issuer_ends <= now:
         raise IssuanceRejected(
             f"cannot satisfy request, as the CA certificate has expired at {format_timestamp(issuer_ends)}",
             "leaf_not_after_behavior: an expired issuer cannot sign",
         )
-    if ends <= issuer_ends or behavior == "permit":
-        return ends
+    if not_after <= issuer_ends or behavior == "permit":
+        return not_after
     if behavior == "truncate":
         return issuer_ends
     raise IssuanceRejected(
-        f"cannot satisfy request, as TTL would result in notAfter of {format_timestamp(ends)} that is beyond the "
+        f"cannot satisfy request, as TTL would result in notAfter of {format_timestamp(not_after)} that is beyond the "
         f"expiration of the CA certificate at {format_timestamp(issuer_ends)}",
         "leaf_not_after_behavior: a certificate cannot outlive its issuer, unless the issuer is set to "
         "truncate or permit",
