@@ -85,10 +85,10 @@ class LDAPEngine(Engine):
         return next(iter(self.find_mappings(records, name).values()), None)
 
     @property
-    def is_case_sensitive(self) -> bool:
+    def tells_case(self) -> bool:
         """Return whether user and group names are case-sensitive."""
         return self.get_config().settings.case_sensitive_names
 
     def normalize_name(self, name: str) -> str:
         """Return a user or group name as it is stored: in lowercase, unless names are case-sensitive."""
-        return name if self.is_case_sensitive else name.lower()
+        return name if self.tells_case else name.lower()
