@@ -46,7 +46,7 @@ async def test_a_guess_meets_hashes_only(roles):
     values = b"".join(roles.view.get(path) or b"" for path in roles.view.walk())
     assert secret_id not in "".join(roles.view.walk())
     assert secret_id.encode() not in values
-    near, far = (login.key_of(roles.engine.get_role("web"), guess) for guess in (secret_id[:-1] + "_", "x"))
+    near, far = (login.build_key(roles.engine.get_role("web"), guess) for guess in (secret_id[:-1] + "_", "x"))
     assert near[:24] != stored[0].removeprefix("secret-id/")[:24] != far[:24]
 
 

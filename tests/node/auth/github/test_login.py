@@ -34,13 +34,13 @@ async def test_policies_follow_teams_and_user(mount, github):
 
 
 async def test_a_configuration_that_changes_while_github_is_asked_lets_nobody_in(mount, github, monkeypatch):
-    real = login_module.who_is
+    real = login_module.fetch_token_owner
 
     async def slow(*asked):
         await mount.request("update", "config", {"token_policies": "fewer"})
         return await real(*asked)
 
-    monkeypatch.setattr(login_module, "who_is", slow)
+    monkeypatch.setattr(login_module, "fetch_token_owner", slow)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(mount, github.token("ann", ["acme"], {"acme": []}))
 
@@ -49,14 +49,14 @@ async def test_a_configuration_that_changes_while_github_is_asked_lets_nobody_in
     ("changed", "error"), [({"organization_id": 8}, PermissionDenied), ({"base_url": "https://new.test"}, BadRequest)]
 )
 async def test_who_is_a_member_is_decided_by_the_organization_of_today(mount, github, monkeypatch, changed, error):
-    real = login_module.who_is
+    real = login_module.fetch_token_owner
 
     async def slow(*asked):
         found = await real(*asked)
         await mount.request("update", "config", {"organization_id": 7, **changed})
         return found
 
-    monkeypatch.setattr(login_module, "who_is", slow)
+    monkeypatch.setattr(login_module, "fetch_token_owner", slow)
     with pytest.raises(error):
         await login(mount, github.token("ann", ["acme"], {"acme": []}))
 

@@ -172,7 +172,7 @@ async def test_a_document_leads_nowhere_inside(people, provider, endpoint, addre
     if endpoint == "userinfo_endpoint":
         assert await people.finish(back), "the token has all that is needed"
         return
-    with pytest.raises(BadRequest, match="only an operator may configure"):
+    with pytest.raises(BadRequest, match="only the operator may configure"):
         await people.finish(back)
 
 

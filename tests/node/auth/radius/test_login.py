@@ -50,7 +50,7 @@ async def test_case_makes_no_other_entity(monkeypatch):
     async def yes(*_asked):
         return True
 
-    monkeypatch.setattr(login, "is_right", yes)
+    monkeypatch.setattr(login, "is_password_accepted", yes)
     async with running_node() as node:
         await node.ask("update", "sys/auth/radius", type="radius")
         await node.ask("update", "auth/radius/config", host="127.0.0.1", secret="s")
@@ -70,7 +70,7 @@ async def test_either_small_sigma_finds_the_record(radius, fake, monkeypatch):
     async def yes(*_asked):
         return True
 
-    monkeypatch.setattr(login, "is_right", yes)
+    monkeypatch.setattr(login, "is_password_accepted", yes)
     await radius.use(fake, unregistered_user_policies="guest")
     for kept, typed in (("νικος", "νικοσ"), ("νικοσ", "ΝΙΚΟΣ"), ("νικος.παππας", "ΝΙΚΟΣ.ΠΑΠΠΑΣ")):
         await radius.request("update", f"users/{kept}", {"policies": "none"})
@@ -92,13 +92,13 @@ async def test_either_small_sigma_finds_the_record(radius, fake, monkeypatch):
 
 async def test_what_is_configured_while_the_server_is_asked_holds(radius, fake, monkeypatch):
     await radius.use(fake, token_policies="all")
-    real = login.is_right
+    real = login.is_password_accepted
 
     async def slow(*asked):
         await radius.request("update", "config", {"token_policies": "fewer"})
         return await real(*asked)
 
-    monkeypatch.setattr(login, "is_right", slow)
+    monkeypatch.setattr(login, "is_password_accepted", slow)
     assert (await radius.login("ann", "ann-pw")).token.policies == ("fewer",)
 
 

@@ -97,7 +97,7 @@ def test_values_are_spelled_for_their_place():
         " ALTER ROLE \"a\"\"b'c\" SET x = 'a\"b''c' -- {{name}}",
     ]
     assert filled("CREATE ROLE {{name}}", name="app_1") == ["CREATE ROLE app_1"]
-    with pytest.raises(StatementInvalid, match=r"no \{\{password"):
+    with pytest.raises(StatementInvalid, match=r"password\}\} is not available"):
         filled("SELECT '{{password}}'", name="x")
     with pytest.raises(StatementInvalid, match="contains this delimiter"):
         filled("DO $$ {{name}} $$", name="a$$b")

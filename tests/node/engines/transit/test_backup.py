@@ -226,7 +226,7 @@ async def test_rsa_numbers_that_do_not_belong_together(transit, name):
     document = document_of(await backup_of(transit))
     document["policy"]["keys"]["1"]["rsa_key"][name] += 2
     told = await transit.refusal("update", "restore/x", backup=text_of(document))
-    assert "do not match" in told or "cannot be read" in told
+    assert "do not belong together" in told or "cannot be read" in told
 
 
 @pytest.mark.parametrize(

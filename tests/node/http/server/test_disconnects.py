@@ -45,7 +45,7 @@ async def test_logins_whose_callers_have_gone_hold_up_nobody(monkeypatch, tmp_pa
 
     async with running_node() as real, edge(real.core, **settings) as node:
         await ann(real)
-        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_right", is_right)
+        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", is_right)
         work = real.core.parts.login_work
         clients = [await node.connect(**given) for _ in range(40)]
         try:
@@ -74,7 +74,7 @@ async def test_a_login_that_has_begun_answers_a_client_that_half_closes(monkeypa
 
     async with running_node() as real, edge(real.core) as node:
         await ann(real)
-        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_right", is_right)
+        monkeypatch.setattr("strongroom_node.auth.userpass.login.is_password_correct", is_right)
         client = await node.connect()
         try:
             client.send(LOGIN)

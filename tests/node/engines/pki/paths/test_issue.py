@@ -79,7 +79,12 @@ def test_subtrees():
 async def test_many_take_each_step_together(authority, role, monkeypatch):
     """What each of them costs rests on it: see `Together`."""
     steps = []
-    for place, name in ((keypair, "make"), (csr_parser, "verify_signature"), (issuance, "decide"), (CASigner, "sign")):
+    for place, name in (
+        (keypair, "generate_key"),
+        (csr_parser, "verify_signature"),
+        (issuance, "evaluate_request"),
+        (CASigner, "sign"),
+    ):
 
         def noted(*args, name=name, work=getattr(place, name), **kwargs):
             steps.append(name)
@@ -87,8 +92,8 @@ async def test_many_take_each_step_together(authority, role, monkeypatch):
 
         monkeypatch.setattr(place, name, noted)
     for path, fields, expected in (
-        ("issue/r", {"common_name": "a.example.com"}, ("decide", "make", "sign")),
-        ("sign/r", {"csr": csr()}, ("verify_signature", "decide", "sign")),
+        ("issue/r", {"common_name": "a.example.com"}, ("evaluate_request", "generate_key", "sign")),
+        ("sign/r", {"csr": csr()}, ("verify_signature", "evaluate_request", "sign")),
     ):
         steps.clear()
         await asyncio.gather(*(authority.request("update", path, fields) for _ in range(3)))

@@ -174,4 +174,4 @@ async def test_a_stored_issuer_with_more_name_constraints_than_an_import_allows_
         add_issuer(tx, ParsedCertificate(parse_pem_blocks(root)[0].der))
     await tx.commit()
     response = await pki.request("update", "sign-verbatim", {"csr": build_lax_csr(extensions=SAN), "ttl": "1h"})
-    assert "clients will refuse a:" in " ".join(response.warnings)
+    assert "clients will reject a:" in " ".join(response.warnings)

@@ -194,8 +194,10 @@ async def test_name_lists_are_limited_before_they_are_split(issue, field):
 
 
 async def test_many_names_and_globs_are_compared_through_an_index_and_off_the_event_loop(issue, monkeypatch):
-    threads, comparisons, decide, matches = [], [], issuance.decide, globs._matches
-    monkeypatch.setattr(issuance, "decide", lambda *args: threads.append(threading.current_thread()) or decide(*args))
+    threads, comparisons, decide, matches = [], [], issuance.evaluate_request, globs._matches
+    monkeypatch.setattr(
+        issuance, "evaluate_request", lambda *args: threads.append(threading.current_thread()) or decide(*args)
+    )
     monkeypatch.setattr(globs, "_matches", lambda *args: comparisons.append(args) or matches(*args))
     role = {"allow_any_name": False, "allow_glob_domains": True}
     role["allowed_domains"] = [f"web{number}-*.example.com" for number in range(990)]
