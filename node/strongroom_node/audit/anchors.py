@@ -54,51 +54,51 @@ class AnchorStore:
 
     def list_chains(self) -> dict[str, Anchor]:
         """Return the latest anchor of every chain."""
-        found = ((name, self.list_anchors(name)) for name in (folder.rstrip("/") for folder in self._view.list_page()))
+        found = ((name, self.list_anchors(name)) for name in (prefix.rstrip("/") for prefix in self._view.list_page()))
         return {name: anchors[-1] for name, anchors in found if anchors}
 
     def list_anchors(self, chain: str) -> list[Anchor]:
         """Return the anchors of a chain, oldest first."""
         if not _CHAIN.fullmatch(chain):
             return []
-        found = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
-        return [anchor for anchor in found if anchor is not None]
+        anchors = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
+        return [anchor for anchor in anchors if anchor is not None]
 
     async def handle_peer_links(self, node: str, payload: bytes) -> None:
         """Decode and store the links that another node sent. Raises BadRequest or StorageError."""
         try:
-            told = msgspec.msgpack.decode(payload, type=list[ReportedLink])
+            reported = msgspec.msgpack.decode(payload, type=list[ReportedLink])
         except msgspec.DecodeError as error:
             raise BadRequest("malformed audit chain links") from error
-        await self.store_links(node, told)
+        await self.store_links(node, reported)
 
-    async def store_links(self, node: str, told: Sequence[ReportedLink]) -> None:
+    async def store_links(self, node: str, reported: Sequence[ReportedLink]) -> None:
         """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
-        if len(told) > 2 * DEVICES_MAX or not all(map(_is_well_formed, told)):
+        if len(reported) > 2 * DEVICES_MAX or not all(map(_is_well_formed, reported)):
             raise BadRequest("links of audit chains have a wrong shape")
         with self._view.transaction() as tx:
-            for each in told:
+            for each in reported:
                 self._put_anchor(tx, node, each)
         await tx.commit()
 
-    def _put_anchor(self, tx: Transaction, node: str, told: ReportedLink) -> None:
-        days = tx.list_page(told.chain)
-        newest = tx.get_checked(f"{told.chain}/{days[-1]}", _decode_anchor) if days else None
-        if newest is not None and told.number <= newest.number:
-            if told.number < newest.number or told.hash != newest.hash:
-                _log.error("audit records are missing on a node", node=node, device=told.device, known=newest.number,
-                           there=told.number)  # fmt: skip
+    def _put_anchor(self, tx: Transaction, node: str, report: ReportedLink) -> None:
+        days = tx.list_page(report.chain)
+        latest = tx.get_checked(f"{report.chain}/{days[-1]}", _decode_anchor) if days else None
+        if latest is not None and report.number <= latest.number:
+            if report.number < latest.number or report.hash != latest.hash:
+                _log.error("audit records are missing on a node", node=node, device=report.device, known=latest.number,
+                           there=report.number)  # fmt: skip
             return
         now = self._now()
         today = datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%d")
-        anchor = Anchor(node, told.device, told.number, told.hash, now)
-        tx.put(f"{told.chain}/{today}", msgspec.msgpack.encode(anchor))
+        anchor = Anchor(node, report.device, report.number, report.hash, now)
+        tx.put(f"{report.chain}/{today}", msgspec.msgpack.encode(anchor))
         for day in sorted({*days, today})[:-DAYS_MAX]:
-            tx.delete(f"{told.chain}/{day}")
+            tx.delete(f"{report.chain}/{day}")
 
 
-def _is_well_formed(told: ReportedLink) -> bool:
-    return bool(_CHAIN.fullmatch(told.chain) and _HASH.fullmatch(told.hash)) and 0 < told.number < 1 << 63
+def _is_well_formed(report: ReportedLink) -> bool:
+    return bool(_CHAIN.fullmatch(report.chain) and _HASH.fullmatch(report.hash)) and 0 < report.number < 1 << 63
 
 
 def _decode_anchor(packed: bytes) -> Anchor:

@@ -167,16 +167,16 @@ class AuditBroker:
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
-        answer = trace.answer
-        if answer is not None and _is_device_request(request):
+        response_entry = trace.answer
+        if response_entry is not None and _is_device_request(request):
             trace.makers = {**trace.makers, **self._load_builders()}
         for device, maker in trace.makers.items():
             shared = trace.shared.get(device)
             if shared is None:
                 shared = trace.shared[device] = maker.build_shared_part(request, self._headers())
                 records.append((device, maker.build_request_entry(shared, trace.time, trace.error)))
-            if answer is not None:
-                time, error, response = answer
+            if response_entry is not None:
+                time, error, response = response_entry
                 records.append((device, maker.build_response_entry(shared, request, response, time, error)))
 
     def hash_for_device(self, path: str, text: str) -> str | None:
@@ -195,8 +195,8 @@ class AuditBroker:
         except BarrierSealed:
             return {}
         if devices is not self._devices:
-            known = self._makers
-            self._makers = {each.uuid: known.get(each.uuid) or _create_builder(each) for each in devices.values()}
+            cached = self._makers
+            self._makers = {each.uuid: cached.get(each.uuid) or _create_builder(each) for each in devices.values()}
             self._devices = devices
         self._epoch = epoch
         return self._makers

@@ -49,19 +49,19 @@ def extend_chain(chain: str, last: ChainLink, bodies: Iterable[bytes]) -> tuple[
     for body in bodies:
         number += 1
         line = body[:-1] + f',"chain":{{"id":"{chain}","number":{number},"previous":"{previous}"'.encode()
-        made = _NEW_HASH()
-        made.update(line)
-        previous = made.hexdigest()
+        digest = _NEW_HASH()
+        digest.update(line)
+        previous = digest.hexdigest()
         lines.append(line + f',"hash":"{previous}"}}}}'.encode())
     return lines, ChainLink(number, previous)
 
 
 def parse_chain_fields(line: bytes) -> ChainedRecord | None:
     """Parse the chain fields of a line without verifying them. Return None if it has none."""
-    found = _CHAIN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_TAIL_BYTES_MAX), 0))
-    if found is None:
+    match = _CHAIN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_TAIL_BYTES_MAX), 0))
+    if match is None:
         return None
-    chain, number, previous, digest = found.groups()
+    chain, number, previous, digest = match.groups()
     return ChainedRecord(chain.decode(), ChainLink(int(number), digest.decode()), previous.decode())
 
 
@@ -107,7 +107,7 @@ def verify_lines(
     it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
     """
     runs: dict[str, ChainRange] = {}
-    known: dict[str, Mapping[int, str]] = {}
+    anchored: dict[str, Mapping[int, str]] = {}
     faults: list[ChainFault] = []
     count = at = 0
     for at, line in enumerate(lines, 1):
@@ -117,25 +117,25 @@ def verify_lines(
             faults.append(ChainFault(at, "is no audit record"))
         else:
             count += 1
-            if record.chain not in known:
-                known[record.chain] = known_of(record.chain)
+            if record.chain not in anchored:
+                anchored[record.chain] = known_of(record.chain)
             run = runs.get(record.chain)
-            word = known[record.chain].get(record.link.number)
+            word = anchored[record.chain].get(record.link.number)
             faults += [ChainFault(at, what) for what in _find_faults(text, record, run, word)]
             first, proved = (record.link.number, 0) if run is None else (run.first, run.proved)
             runs[record.chain] = ChainRange(first, record.link, proved if word is None else record.link.number)
         if len(faults) >= FAULTS_MAX:
             return VerificationReport(count, runs, faults)
     for chain, run in runs.items():
-        newest = max(known[chain], default=0)
-        if not newest:
+        latest = max(anchored[chain], default=0)
+        if not latest:
             faults.append(
                 ChainFault(
                     0, f"the cluster has no anchor for chain {chain}, unless the chain started in the last few seconds"
                 )
             )
-        elif run.last.number < newest and not is_archive:
-            missing = _describe_gap(run.last.number + 1, newest, f" of chain {chain}")
+        elif run.last.number < latest and not is_archive:
+            missing = _describe_gap(run.last.number + 1, latest, f" of chain {chain}")
             faults.append(ChainFault(0, f"{missing} at the end: the log is truncated, or the device is lagging"))
     return VerificationReport(count, runs, faults if count else [*faults, ChainFault(0, "the log contains no records")])
 

@@ -124,9 +124,9 @@ class EntryBuilder:
         if request.auth is None and response is not None and response.auth is not None:
             auth = _encode(self._format_issued_token(response.auth))  # a login: the caller is known only now
         start = f'{{"time":"{time}","type":"response","auth":'.encode()
-        answer = _complete_object(shared.common.response, self._format_response(request, response, error))
+        response_json = _complete_object(shared.common.response, self._format_response(request, response, error))
         return b"".join(
-            (start, auth, b',"request":', shared.request, b',"response":', answer, _encode_error(error), b"}")
+            (start, auth, b',"request":', shared.request, b',"response":', response_json, _encode_error(error), b"}")
         )
 
     # --- hashing
@@ -137,8 +137,12 @@ class EntryBuilder:
     def _hash_accessor(self, value: str) -> str:
         return self._hash_text(value) if self._style.hmac_accessor else value
 
-    def _hash_tree(self, value: Any, shown: tuple[str, ...]) -> Any:
-        return value if self._style.log_raw else self.hasher.hash_data(value, frozenset(shown) if shown else _NOTHING)
+    def _hash_tree(self, value: Any, unhashed_keys: tuple[str, ...]) -> Any:
+        return (
+            value
+            if self._style.log_raw
+            else self.hasher.hash_data(value, frozenset(unhashed_keys) if unhashed_keys else _NOTHING)
+        )
 
     # --- the request
 
@@ -181,64 +185,64 @@ class EntryBuilder:
         return common
 
     def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
-        made: dict[str, Any] = {}
+        members: dict[str, Any] = {}
         if request.data:
             config = None if request.mount is None else request.mount.config
-            made["data"] = self._hash_tree(
+            members["data"] = self._hash_tree(
                 _omit_unrecorded_fields(request, request.data), config.audit_non_hmac_request_keys if config else ()
             )
         if request.auth is None and request.token:
-            made["client_token"] = self._hash_text(request.token)
+            members["client_token"] = self._hash_text(request.token)
         if request.wrap_ttl:
-            made["wrap_ttl"] = int(request.wrap_ttl)
-        if headers and (shown := self._format_headers(request, headers)):
-            made["headers"] = shown
-        return made
+            members["wrap_ttl"] = int(request.wrap_ttl)
+        if headers and (recorded := self._format_headers(request, headers)):
+            members["headers"] = recorded
+        return members
 
     def _format_headers(self, request: Request, headers: dict[str, Any]) -> dict[str, list[str]]:
-        shown: dict[str, list[str]] = {}
-        for name, given in request.headers.items():
-            wanted = headers.get(name.lower())
-            if wanted is not None:
-                value = given.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
-                is_hidden = wanted.get("hmac") or name.lower() in _SECRET_HEADERS
-                shown.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
-        return shown
+        recorded: dict[str, list[str]] = {}
+        for name, values in request.headers.items():
+            setting = headers.get(name.lower())
+            if setting is not None:
+                value = values.encode(errors="surrogateescape").decode(errors="replace")  # may be invalid UTF-8
+                is_hidden = setting.get("hmac") or name.lower() in _SECRET_HEADERS
+                recorded.setdefault(name.lower(), []).append(self._hash_text(value) if is_hidden else value)
+        return recorded
 
     # --- the response
 
     def _format_response(self, request: Request, response: Response | None, error: str) -> dict[str, Any]:
         if response is None:
             return {"data": {"error": self._hash_text(error)}} if error else {}
-        made: dict[str, Any] = {}
+        members: dict[str, Any] = {}
         if response.data is not None:
-            made["data"] = self._hash_data(request, response.data, response.source)
+            members["data"] = self._hash_data(request, response.data, response.source)
         elif response.raw is not None:
-            made["data"] = self._format_raw_response(response.raw)
+            members["data"] = self._format_raw_response(response.raw)
         if response.auth is not None:
-            made["auth"] = self._format_issued_token(response.auth)
+            members["auth"] = self._format_issued_token(response.auth)
         if response.secret is not None and response.secret.lease_id:
-            made["secret"] = {"lease_id": response.secret.lease_id}
+            members["secret"] = {"lease_id": response.secret.lease_id}
         if response.warnings:
-            made["warnings"] = response.warnings
+            members["warnings"] = response.warnings
         if response.wrap_info is not None:
-            made["wrap_info"] = self._format_wrap_info(response.wrap_info)
-        return made
+            members["wrap_info"] = self._format_wrap_info(response.wrap_info)
+        return members
 
     def _hash_data(self, request: Request, data: dict[str, Any], source: object) -> Any:
         """Hash response data for an entry. The result is cached, because hashing is slow and secrets are reread."""
         mount = request.mount
-        told = self._told.get(request.path)
-        if told is not None and told.source is source and told.mount is mount:
-            return told.data
+        cached = self._told.get(request.path)
+        if cached is not None and cached.source is source and cached.mount is mount:
+            return cached.data
         if self._style.elide_list_responses and request.operation in LISTS:
             data = _elide_list_keys(data)
-        shown = self._hash_tree(
+        hashed = self._hash_tree(
             _omit_unrecorded_fields(request, data), mount.config.audit_non_hmac_response_keys if mount else ()
         )
         if source is None or self._style.log_raw:  # never cache plaintext
-            return shown
-        encoded = msgspec.Raw(_encode(shown))
+            return hashed
+        encoded = msgspec.Raw(_encode(hashed))
         if len(encoded) <= CACHED_DATA_BYTES_MAX:
             if len(self._told) >= DATA_CACHE_SIZE:
                 del self._told[next(iter(self._told))]
@@ -253,7 +257,7 @@ class EntryBuilder:
         }
 
     def _format_wrap_info(self, info: WrapInfo) -> dict[str, Any]:
-        made = {
+        members = {
             "ttl": info.ttl,
             "token": self._hash_text(info.token),
             "accessor": self._hash_accessor(info.accessor),
@@ -261,12 +265,12 @@ class EntryBuilder:
             "creation_path": info.creation_path,
         }
         if info.wrapped_accessor:
-            made["wrapped_accessor"] = self._hash_accessor(info.wrapped_accessor)
-        return made
+            members["wrapped_accessor"] = self._hash_accessor(info.wrapped_accessor)
+        return members
 
-    def _format_metadata(self, told: dict[str, str]) -> dict[str, str]:
+    def _format_metadata(self, metadata: dict[str, str]) -> dict[str, str]:
         """Return token metadata with `nonce` hashed, because an EC2 instance can use its nonce to log in again."""
-        return {**told, "nonce": self._hash_text(told["nonce"])} if "nonce" in told else told
+        return {**metadata, "nonce": self._hash_text(metadata["nonce"])} if "nonce" in metadata else metadata
 
     def _format_issued_token(self, auth: Auth) -> dict[str, Any]:
         return {

@@ -61,55 +61,59 @@ class Hasher:
         outer.update(inner.digest())
         return PREFIX + outer.hexdigest()
 
-    def hash_data(self, value: Any, shown: frozenset[str]) -> Any:
+    def hash_data(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
         """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
         # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
-        return self.hash_tree(value, shown)
+        return self.hash_tree(value, unhashed_keys)
 
-    def hash_tree(self, value: Any, shown: frozenset[str]) -> Any:
-        """Replace every string with its HMAC, except keys, timestamps and strings under a key in `shown`."""
+    def hash_tree(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
+        """Replace every string with its HMAC, except keys, timestamps and strings under a key in `unhashed_keys`."""
         kind = type(value)
         if kind is _RAW:
             value = _decode(value)
             kind = type(value)
         if kind is dict:
             text = self.hash_text
-            made = {}
+            hashed = {}
             for name, item in value.items():
                 kind = type(item)
                 if kind is str:
-                    made[name] = item if name in shown or (item[10:11] == "T" and is_timestamp(item)) else text(item)
-                elif kind in _PLAIN or (name in shown and kind in _LISTS and all(type(each) is str for each in item)):
-                    made[name] = item
+                    hashed[name] = (
+                        item if name in unhashed_keys or (item[10:11] == "T" and is_timestamp(item)) else text(item)
+                    )
+                elif kind in _PLAIN or (
+                    name in unhashed_keys and kind in _LISTS and all(type(each) is str for each in item)
+                ):
+                    hashed[name] = item
                 else:
-                    made[name] = self.hash_tree(item, shown)
-            return made
+                    hashed[name] = self.hash_tree(item, unhashed_keys)
+            return hashed
         if kind in _PLAIN:
             return value
         if kind in _LISTS:
-            return [self.hash_tree(item, shown) for item in value]
+            return [self.hash_tree(item, unhashed_keys) for item in value]
         told = str(value)
         return told if is_timestamp(told) else self.hash_text(told)
 
 
 def _count_values(value: Any, of_raw: Callable[[msgspec.Raw], int]) -> int:
     """Count the values in an object, stopping soon after `VALUES_MAX`. `of_raw` counts the values in raw JSON."""
-    waiting, found = [value], 0
-    for one in waiting:  # the list grows during iteration
-        kind = type(one)
+    waiting, count = [value], 0
+    for item in waiting:  # the list grows during iteration
+        kind = type(item)
         if kind is str or kind in _PLAIN:
             continue
         if kind is dict:
-            found += len(one)
-            waiting += one.values() if found <= VALUES_MAX else ()
+            count += len(item)
+            waiting += item.values() if count <= VALUES_MAX else ()
         elif kind is _RAW:
-            found += of_raw(one)
+            count += of_raw(item)
         elif kind in _LISTS:
-            found += len(one)
-            waiting += one if found <= VALUES_MAX else ()
-    return found
+            count += len(item)
+            waiting += item if count <= VALUES_MAX else ()
+    return count
 
 
 def _count_commas(raw: msgspec.Raw) -> int:

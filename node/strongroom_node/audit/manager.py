@@ -195,20 +195,22 @@ class AuditManager:
 
     def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
         """Start feeders for newly enabled devices, restart failed ones, and stop those of disabled devices."""
-        wanted = {device.uuid: device for device in devices.values()}
-        for uuid in self._feeders.keys() - wanted.keys():
+        enabled = {device.uuid: device for device in devices.values()}
+        for uuid in self._feeders.keys() - enabled.keys():
             feeder, task = self._feeders.pop(uuid)
             task.cancel()
             feeder.close(is_gone=True)
             self.spool.drop_chain(uuid)
             _log.info("audit device disabled", device=feeder.path, behind_seconds=round(feeder.lag_seconds))
-        for uuid, device in wanted.items():
-            known = self._feeders.get(uuid)
-            if known is not None and known[1].done():
-                _log.error("feeding an audit device failed", device=device.path, error=str(known[1].exception())[:200])
-                known[0].close(is_gone=False)
-                known = None
-            if known is None:
+        for uuid, device in enabled.items():
+            running = self._feeders.get(uuid)
+            if running is not None and running[1].done():
+                _log.error(
+                    "feeding an audit device failed", device=device.path, error=str(running[1].exception())[:200]
+                )
+                running[0].close(is_gone=False)
+                running = None
+            if running is None:
                 self._start_device_delivery(device)
         self._taken_up = devices
         self._trim_spool()

@@ -170,7 +170,7 @@ class Spool:
 
     def _start_segment(self) -> None:
         for device in self._forgotten & self.heads.keys():
-            self.heads = {known: head for known, head in self.heads.items() if known != device}
+            self.heads = {device_id: head for device_id, head in self.heads.items() if device_id != device}
         number, header = self.end.segment + 1, msgspec.json.encode(self.heads) + b"\n"
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         path = self._get_segment_path(number)
@@ -221,8 +221,8 @@ class Spool:
             segment, offset = position
             raw = self._read_chunk(segment, offset, end.offset if segment == end.segment else None)
             if raw:
-                found = [line[len(mark) : -1] for line in BytesIO(raw) if line.startswith(mark)]
-                return found, SpoolPosition(segment, offset + len(raw))
+                lines = [line[len(mark) : -1] for line in BytesIO(raw) if line.startswith(mark)]
+                return lines, SpoolPosition(segment, offset + len(raw))
             position = SpoolPosition(segment + 1)
         return [], end
 

@@ -53,7 +53,7 @@ class DeviceTable:
         """Disable the device at a path, if there is one."""
         with self._view.transaction() as tx:
             before = tx.get_checked(_RECORD, _decode_devices) or _NONE
-            after = {known: device for known, device in before.items() if known != path}
+            after = {device_path: device for device_path, device in before.items() if device_path != path}
             if len(after) < len(before):
                 tx.put(_RECORD, msgspec.msgpack.encode(after))
         return await tx.commit() > 0

@@ -115,8 +115,8 @@ def _read_header(plain: gzip.GzipFile) -> tuple[str, int] | None:
             raise CorruptArchive("it is no tar")
         kind, size = block[156:157], _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
-            found = _SIZE_RECORD.search(b"".join(_read_content(plain, size)))
-            stated = int(found[1]) if found is not None else stated
+            match = _SIZE_RECORD.search(b"".join(_read_content(plain, size)))
+            stated = int(match[1]) if match is not None else stated
         elif kind in {b"0", b"\x00"}:
             return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if stated is None else stated
         else:

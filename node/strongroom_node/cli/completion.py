@@ -46,26 +46,26 @@ def _split_line(line: str) -> tuple[list[str], str]:
 def list_candidates(line: str) -> list[str]:
     """Return the subcommands, flags or flag values that can complete the line."""
     words, last = _split_line(line)
-    found = find_command([word for word in words if not word.startswith("-")])
-    if not words or found.node is None:
+    match = find_command([word for word in words if not word.startswith("-")])
+    if not words or match.node is None:
         return _filter_by_prefix(_list_visible_names(COMMANDS), last) if not words else []
-    if isinstance(found.node, CommandGroup):
-        return _filter_by_prefix(_list_visible_names(found.node.children), last)
-    subcommands = [] if found.rest or words[-1].startswith("-") else _list_visible_names(found.node.children)
+    if isinstance(match.node, CommandGroup):
+        return _filter_by_prefix(_list_visible_names(match.node.children), last)
+    subcommands = [] if match.rest or words[-1].startswith("-") else _list_visible_names(match.node.children)
     return _filter_by_prefix(subcommands, last) + _complete_flags(
-        load_command(found.node).list_flags(), words[-1], last
+        load_command(match.node).list_flags(), words[-1], last
     )
 
 
 def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
     """Return the server paths or file names that can complete the line."""
     words, last = _split_line(line)
-    found = find_command(words)
-    if not isinstance(found.node, CommandEntry) or last.startswith("-"):
+    match = find_command(words)
+    if not isinstance(match.node, CommandEntry) or last.startswith("-"):
         return []
-    command, settings = load_command(found.node), {**environment, **COMPLETION_SETTINGS}
+    command, settings = load_command(match.node), {**environment, **COMPLETION_SETTINGS}
     try:
-        parsed = parse_flags(command.list_flags(), found.rest, settings)
+        parsed = parse_flags(command.list_flags(), match.rest, settings)
     except UsageFailed:  # the preceding flag still lacks its value
         return []
     if command.completes == "files":
@@ -73,19 +73,21 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
     if command.completes != "paths" or parsed.arguments:
         return []
     context = Context(PROGRAM, [], parsed.flags, streams, settings)
-    return complete_path(context, last, is_key=found.name.startswith("kv "))
+    return complete_path(context, last, is_key=match.name.startswith("kv "))
 
 
 def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[str]:
-    known = {f"-{name}": flag for flag in flags for name in (flag.name, *flag.aliases)}
+    flags_by_name = {f"-{name}": flag for flag in flags for name in (flag.name, *flag.aliases)}
     name, equals, begun = last.partition("=")
-    if equals and name in known:
-        return [f"{name}={choice}" for choice in known[name].choices if choice.startswith(begun)]
-    before = known.get(previous)
+    if equals and name in flags_by_name:
+        return [f"{name}={choice}" for choice in flags_by_name[name].choices if choice.startswith(begun)]
+    before = flags_by_name.get(previous)
     if before is not None and before.choices and before.kind not in {"bool", "*bool"}:
         return _filter_by_prefix(list(before.choices), last)
     return (
-        _filter_by_prefix([name for name, flag in known.items() if not flag.is_hidden], last) if last[:1] == "-" else []
+        _filter_by_prefix([name for name, flag in flags_by_name.items() if not flag.is_hidden], last)
+        if last[:1] == "-"
+        else []
     )
 
 
@@ -139,22 +141,22 @@ def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
     except FileNotFoundError:
         return False
     lines = text.removesuffix("\n").split("\n") if text else []
-    kept = [old for old in lines if old != marked]
-    wanted = kept if is_removal else [*kept, marked]
-    if wanted == lines:
+    other_lines = [old for old in lines if old != marked]
+    new_lines = other_lines if is_removal else [*other_lines, marked]
+    if new_lines == lines:
         return False
-    content = "".join(f"{each}\n" for each in wanted).encode("utf-8", "surrogateescape")
+    content = "".join(f"{each}\n" for each in new_lines).encode("utf-8", "surrogateescape")
     write_atomically(str(path.resolve()), content, path.stat().st_mode & 0o777)
     return True
 
 
-def _edit_fish(folder: Path, path: str, program: str, is_removal: bool) -> bool:
-    file = folder / "completions" / f"{program}.fish"
+def _edit_fish(directory: Path, path: str, program: str, is_removal: bool) -> bool:
+    file = directory / "completions" / f"{program}.fish"
     if is_removal:
         existed = file.exists()
         file.unlink(missing_ok=True)
         return existed
-    if not folder.is_dir():
+    if not directory.is_dir():
         return False
     file.parent.mkdir(exist_ok=True)
     asks = f"(env COMP_LINE=(commandline -cp) {shlex.quote(path)})"

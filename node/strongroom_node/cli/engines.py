@@ -29,8 +29,8 @@ def list_visible_engines(context: Context, doing: str) -> dict[str, Body]:
         if not error.status:
             raise
         return {}
-    found = data.get("secret")
-    mounts = found if isinstance(found, dict) else {}
+    engines = data.get("secret")
+    mounts = engines if isinstance(engines, dict) else {}
     return {path: mount for path, mount in mounts.items() if isinstance(mount, dict)}
 
 

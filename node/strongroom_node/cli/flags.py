@@ -110,9 +110,9 @@ def parse_flags(
     is an argument, as in Vault, so that data such as `-x=1` is not lost. With `hands_on`, every word after the first
     argument is an argument too.
     """
-    known = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
+    flags_by_name = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
     values = {flag.name: _resolve_default(flag, environment) for flag in declared}
-    given: set[str] = set()
+    provided: set[str] = set()
     arguments: list[str] = []
     unparsed: list[str] = []
     position = 0
@@ -129,7 +129,7 @@ def parse_flags(
             arguments.append(word)
             continue
         name, equals, text = word[2 if word.startswith("--") else 1 :].partition("=")
-        flag = known.get(name)
+        flag = flags_by_name.get(name)
         if flag is None:
             if not arguments:
                 raise UsageFailed(_describe_unknown_flag(word, name))
@@ -143,9 +143,9 @@ def parse_flags(
                 raise UsageFailed(f"flag needs an argument: -{name}")
             text = words[position]
             position += 1
-        _set_value(values, flag, name, text, is_first=flag.name not in given)
-        given.add(flag.name)
-    return ParsedArguments(Flags(values, frozenset(given)), arguments, unparsed)
+        _set_value(values, flag, name, text, is_first=flag.name not in provided)
+        provided.add(flag.name)
+    return ParsedArguments(Flags(values, frozenset(provided)), arguments, unparsed)
 
 
 def _describe_unknown_flag(word: str, name: str) -> str:

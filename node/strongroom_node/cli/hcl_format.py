@@ -26,13 +26,13 @@ def format_hcl(source: str) -> str:
         if tree.is_json:
             return "\n".join(_format_json(tree)) + "\n"
         lines = _Printer(list(_scan_tokens(source.removeprefix(_BOM)))).format_body(0)
-        made = "\n".join(lines).strip("\n") + "\n" if lines else ""
-        is_same = to_plain(parse(made)) == to_plain(tree)
+        formatted = "\n".join(lines).strip("\n") + "\n" if lines else ""
+        is_same = to_plain(parse(formatted)) == to_plain(tree)
     except HCLError as error:
         raise FormatFailed(str(error)) from error
     if not is_same:
         raise FormatFailed("formatting would change its meaning")
-    return made
+    return formatted
 
 
 def _format_json(value: Value, indent: str = "") -> list[str]:
@@ -67,8 +67,8 @@ def _scan_tokens(text: str) -> Iterator[_Token]:
     while True:
         is_end = lexer.next() == "EOF"
         start = len(text) if is_end else lexer.at
-        for found in _BETWEEN.finditer(text, at, start):
-            yield _Token(found.lastgroup or "", found.group())
+        for match in _BETWEEN.finditer(text, at, start):
+            yield _Token(match.lastgroup or "", match.group())
         if is_end:
             return
         at = lexer.end

@@ -53,9 +53,9 @@ def format_command_help(program: str, name: str, command: Command, flags: Sequen
 
 
 def _format_listing(nodes: Mapping[str, CommandNode]) -> str:
-    shown = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
-    width = max(len(name) for name in shown)
-    return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in shown.items())
+    visible = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
+    width = max(len(name) for name in visible)
+    return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in visible.items())
 
 
 def _format_value_hint(flag: Flag) -> str:

@@ -65,12 +65,12 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
         return print_candidates(words, environment, streams)
     if words and words[0].startswith("-"):
         return _run_global_flags(words, environment, streams, program)
-    found = find_command(words)
-    if found.node is None:
-        return _report_unknown_command(found, streams, program)
-    if isinstance(found.node, CommandGroup):
-        return _run_group(found, found.node, streams, program)
-    return _run_command(found, load_command(found.node), Invocation(program, environment, streams))
+    match = find_command(words)
+    if match.node is None:
+        return _report_unknown_command(match, streams, program)
+    if isinstance(match.node, CommandGroup):
+        return _run_group(match, match.node, streams, program)
+    return _run_command(match, load_command(match.node), Invocation(program, environment, streams))
 
 
 class Invocation:
@@ -106,12 +106,12 @@ def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], stre
     return USAGE_ERROR
 
 
-def _report_unknown_command(found: CommandMatch, streams: Streams, program: str) -> int:
+def _report_unknown_command(match: CommandMatch, streams: Streams, program: str) -> int:
     from strongroom_node.cli.help import format_overview
     from strongroom_node.cli.tree import COMMANDS
 
-    if found.rest:
-        _suggest_commands(found.rest[0], suggest_commands(found.rest[0], COMMANDS), streams)
+    if match.rest:
+        _suggest_commands(match.rest[0], suggest_commands(match.rest[0], COMMANDS), streams)
     streams.print_stderr(format_overview(program))
     return UNKNOWN_COMMAND
 
@@ -122,33 +122,33 @@ def _suggest_commands(word: str, names: Sequence[str], streams: Streams) -> None
     )
 
 
-def _run_group(found: CommandMatch, group: CommandGroup, streams: Streams, program: str) -> int:
+def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, program: str) -> int:
     from strongroom_node.cli.help import format_group_help
 
-    text = format_group_help(program, found.name, group)
-    if any(word in HELP_WORDS for word in found.rest):
+    text = format_group_help(program, match.name, group)
+    if any(word in HELP_WORDS for word in match.rest):
         streams.print_line(text)
         return OK
-    if found.rest:
-        _suggest_commands(found.rest[0], suggest_commands(found.rest[0], group.children), streams)
+    if match.rest:
+        _suggest_commands(match.rest[0], suggest_commands(match.rest[0], group.children), streams)
     streams.print_stderr(text)
     return USAGE_ERROR
 
 
-def _run_command(found: CommandMatch, command: Command, setting: Invocation) -> int:
+def _run_command(match: CommandMatch, command: Command, setting: Invocation) -> int:
     flags, streams, program = command.list_flags(), setting.streams, setting.program
-    words = found.rest[: found.rest.index("--")] if "--" in found.rest else found.rest
+    words = match.rest[: match.rest.index("--")] if "--" in match.rest else match.rest
     if any(word in HELP_WORDS for word in words):
         from strongroom_node.cli.help import format_command_help
 
-        streams.print_line(format_command_help(program, found.name, command, flags))
+        streams.print_line(format_command_help(program, match.name, command, flags))
         return OK
-    if found.legacy:
+    if match.legacy:
         streams.print_stderr(
-            f'WARNING! "{program} {found.legacy}" is deprecated. Please use "{program} {found.name}" instead.\n'
+            f'WARNING! "{program} {match.legacy}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
-        parsed = parse_flags(flags, found.rest, setting.environment, hands_on=command.hands_on)
+        parsed = parse_flags(flags, match.rest, setting.environment, hands_on=command.hands_on)
         if parsed.unparsed:
             streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
@@ -163,8 +163,8 @@ def _run_command(found: CommandMatch, command: Command, setting: Invocation) -> 
         if str(error):
             streams.print_stderr(str(error))
         if error.status == 403:
-            _explain_permission_denied(found.name, command, context, error)
-        elif way_out := _suggest_remedy(str(error), program, found.rest):
+            _explain_permission_denied(match.name, command, context, error)
+        elif way_out := _suggest_remedy(str(error), program, match.rest):
             streams.print_stderr(way_out)
         return error.code
     except ClientError as error:
@@ -190,7 +190,7 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
     """Suggest the next step for a recognized error message, or return an empty string."""
     if "Vault is sealed" in reason:
         return f'\nTo unseal it: "{program} operator unseal". To see why auto-unseal failed: "{program} status"'
-    if any(told in reason for told in NO_ACTIVE_NODE):
+    if any(fragment in reason for fragment in NO_ACTIVE_NODE):
         return (
             "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
@@ -207,8 +207,8 @@ def _is_plain(word: str) -> bool:
 def _check_usage(command: Command, context: Context) -> None:
     flag = next((flag for flag in command.flags if flag.name == "format"), None)
     if flag is not None and context.format not in flag.choices:
-        given = context.flags.get_string("format")
-        raise UsageFailed(f"Invalid output format: {given} (valid formats: {', '.join(flag.choices)})")
+        output_format = context.flags.get_string("format")
+        raise UsageFailed(f"Invalid output format: {output_format} (valid formats: {', '.join(flag.choices)})")
     for flag in command.flags:
         if flag.placeholder == "unsupported" and context.flags.is_set(flag.name):
             raise UsageFailed(f"-{flag.name} is not supported. {flag.help}")

@@ -20,9 +20,9 @@ _PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 def complete_path(context: Context, begun: str, *, is_key: bool) -> list[str]:
     """Return the server paths that start with `begun`. Set `is_key` for commands that take KV keys of any version."""
 
-    def inside(folder: str) -> set[str]:
+    def inside(directory: str) -> set[str]:
         try:
-            return _list_children(context, folder, is_key=is_key)
+            return _list_children(context, directory, is_key=is_key)
         except (CommandFailed, ClientError):
             return set()
 
@@ -41,8 +41,8 @@ def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]
     """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
     found = [begun]
     for _ in range(STEPS_MAX):
-        folder, slash, last = found[0].rpartition("/")
-        names = sorted(folder + slash + name for name in inside(folder + slash) if name.startswith(last))
+        directory, slash, last = found[0].rpartition("/")
+        names = sorted(directory + slash + name for name in inside(directory + slash) if name.startswith(last))
         if not names:
             break
         found = names
@@ -51,25 +51,25 @@ def _complete_prefix(begun: str, inside: Callable[[str], set[str]]) -> list[str]
     return [] if found == [begun] else found
 
 
-def _list_files(folder: str) -> set[str]:
+def _list_files(directory: str) -> set[str]:
     try:
-        with os.scandir(os.path.expanduser(folder) or ".") as entries:  # noqa: PTH111  -- pathlib raises without a home
+        with os.scandir(os.path.expanduser(directory) or ".") as entries:  # noqa: PTH111  -- pathlib raises without a home
             return {entry.name + ("/" if entry.is_dir() else "") for entry in entries}
     except OSError:
         return set()
 
 
-def _list_children(context: Context, folder: str, *, is_key: bool) -> set[str]:
+def _list_children(context: Context, directory: str, *, is_key: bool) -> set[str]:
     """List the names under a path prefix. Those with children end in a slash."""
     mount = context.flags.get_string("mount").strip("/") if context.flags.is_declared("mount") else ""
-    if not folder and not mount:
+    if not directory and not mount:
         return _list_mounts(context, is_key=is_key)
     if not is_key:
-        return _list_keys(context, folder) | _list_declared_paths(context, folder)
-    place = f"{mount}/{folder}" if mount else folder
-    found, version = find_kv_mount(context, place.rstrip("/"))
-    key = place.removeprefix(f"{found}/")
-    return _list_keys(context, f"{found}/metadata/{key}" if version == 2 else place)
+        return _list_keys(context, directory) | _list_declared_paths(context, directory)
+    full_path = f"{mount}/{directory}" if mount else directory
+    found, version = find_kv_mount(context, full_path.rstrip("/"))
+    key = full_path.removeprefix(f"{found}/")
+    return _list_keys(context, f"{found}/metadata/{key}" if version == 2 else full_path)
 
 
 def _list_mounts(context: Context, *, is_key: bool) -> set[str]:
@@ -83,15 +83,15 @@ def _list_mounts(context: Context, *, is_key: bool) -> set[str]:
     return names if is_key else names | {f"auth/{path}" for path in (methods if isinstance(methods, dict) else {})}
 
 
-def _list_keys(context: Context, folder: str) -> set[str]:
-    keys = context.call("", "GET", folder, query={"list": "true"}, not_found_ok=True).data().get("keys")
+def _list_keys(context: Context, directory: str) -> set[str]:
+    keys = context.call("", "GET", directory, query={"list": "true"}, not_found_ok=True).data().get("keys")
     return {str(key) for key in keys} if isinstance(keys, list) else set()
 
 
-def _list_declared_paths(context: Context, folder: str) -> set[str]:
+def _list_declared_paths(context: Context, directory: str) -> set[str]:
     """List the names under a prefix according to the engine's help: `sys/` has `mounts` and `policies/`."""
-    text = str(context.call("", "GET", folder, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
-    typed = folder.rstrip("/").split("/")
+    text = str(context.call("", "GET", directory, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
+    typed = directory.rstrip("/").split("/")
     depth = 2 if typed[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
     return set(_find_next_segments([pattern.split("/") for pattern in _PATTERN.findall(text)], typed[depth:]))
 

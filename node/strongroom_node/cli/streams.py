@@ -80,13 +80,13 @@ class Streams(NamedTuple):
         except ValueError as error:
             raise UsageFailed(str(error)) from error
 
-    def resolve_argument(self, given: str) -> str:
+    def resolve_argument(self, argument: str) -> str:
         """Return the argument, or the stripped contents of standard input if the argument is "-"."""
-        return self.read_text().strip() if given == "-" else given
+        return self.read_text().strip() if argument == "-" else argument
 
-    def prompt_hidden(self, question: str) -> str:
+    def prompt_hidden(self, prompt: str) -> str:
         """Prompt for input without echo. Raises NotTerminal if standard input is not a terminal."""
-        self.stderr.write(question)
+        self.stderr.write(prompt)
         self.stderr.flush()
         try:
             if not self.stdin.isatty():

@@ -44,9 +44,9 @@ def fit_table(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) 
 
     The last column is wrapped. If that is not enough, each row becomes a separate block.
     """
-    whole = format_table(header, rows)
-    if _measure_width(whole) <= width:
-        return whole
+    full_table = format_table(header, rows)
+    if _measure_width(full_table) <= width:
+        return full_table
     before = [max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)]
     room = max(width - sum(before) - len(GAP) * len(before), 1)
     lines: list[Sequence[str]] = []

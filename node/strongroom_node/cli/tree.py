@@ -7,8 +7,8 @@ from strongroom_node.cli.command import CommandEntry, CommandGroup
 CommandNode = CommandEntry | CommandGroup
 
 
-def _make_leaf(place: str, summary: str, *, is_common: bool = False, is_hidden: bool = False) -> CommandEntry:
-    module, _, attribute = place.partition(":")
+def _make_leaf(location: str, summary: str, *, is_common: bool = False, is_hidden: bool = False) -> CommandEntry:
+    module, _, attribute = location.partition(":")
     return CommandEntry(module, attribute, summary, is_common, is_hidden)
 
 

@@ -18,9 +18,9 @@ async def write_initial_records(mounts: MountTable, settings: ClusterSettings, c
     if is_new:
         name = cluster_name or f"vault-cluster-{random_bytes(4).hex()}"
         await settings.write("cluster", {"name": name, "id": random_uuid()})
-    known = mounts.all()
+    existing = mounts.all()
     for mount in build_default_mounts(now):
-        if mount.path not in known:
+        if mount.path not in existing:
             await mounts.add(mount)
     history = settings.read("versions")
     if PRODUCT_VERSION not in history:

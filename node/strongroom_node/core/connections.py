@@ -136,20 +136,20 @@ class ExternalSystems:
     def get_system(self, mount: Mount, name: str) -> ExternalSystem:
         """Return the health tracker of a mount's system, creating it on first use."""
         key = mount.accessor, mount.path, name
-        found = self._known.get(key)
-        if found is None:
-            found = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now)
-        return found
+        system = self._known.get(key)
+        if system is None:
+            system = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now)
+        return system
 
     def list_configured(self, router: Router) -> list[ConfiguredSystem]:
         """Return the systems that mounts are currently configured for, and discard the trackers of all others."""
-        found = [
+        systems = [
             ConfiguredSystem(route.mount, name, self.get_system(route.mount, name))
             for route in router.iter_routes()
             for name in _list_system_names(route)
         ]
-        self._known = {(each.mount.accessor, each.mount.path, each.name): each.system for each in found}
-        return found
+        self._known = {(each.mount.accessor, each.mount.path, each.name): each.system for each in systems}
+        return systems
 
     def clear(self) -> None:
         """Discard all trackers, because this node is no longer the active node."""

@@ -276,10 +276,10 @@ class Core:
         """Return the body of `sys/leader`. Raises Sealed."""
         if self.keeper.is_sealed:
             raise Sealed
-        told = self.cluster.leader(format_micros(micros(self.active_since)))
-        if self.cluster.are_reads_failing and not told["is_self"]:  # the last known leader is now unreachable
-            told |= {"leader_address": "", "leader_cluster_address": ""}
-        return told
+        status = self.cluster.leader(format_micros(micros(self.active_since)))
+        if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
+            status |= {"leader_address": "", "leader_cluster_address": ""}
+        return status
 
     # --- failover
 

@@ -12,12 +12,12 @@ async def set_up_development(keeper: SealManager, parts: Components) -> str:
     Returns the key share in base64.
     """
     if keeper.has_recovery_keys:
-        made = await keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
+        init_keys = await keeper.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
     else:
-        made = await keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
-    share: str = (made["keys_base64"] or made["recovery_keys_base64"])[0]
+        init_keys = await keeper.initialize(InitBody(secret_shares=1, secret_threshold=1))
+    share: str = (init_keys["keys_base64"] or init_keys["recovery_keys_base64"])[0]
     await keeper.unseal(UnsealBody(key=share))
-    await parts.tokens.revoke_by_value(made["root_token"])
+    await parts.tokens.revoke_by_value(init_keys["root_token"])
     await parts.tokens.create_root(
         token_id=parts.config.dev_root_token, path="auth/token/create", display_name="token", leased=True
     )

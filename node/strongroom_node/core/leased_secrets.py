@@ -21,16 +21,16 @@ class LeasedSecrets:
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke a leased secret through its engine. Raises if that fails."""
-        found = self._find_secret_type(lease)
-        if found is not None and found[1].revoke is not None:
-            await found[1].revoke(found[0].engine, _build_request(Operation.REVOKE, found[0], lease))
+        resolved = self._find_secret_type(lease)
+        if resolved is not None and resolved[1].revoke is not None:
+            await resolved[1].revoke(resolved[0].engine, _build_request(Operation.REVOKE, resolved[0], lease))
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke leases of one mount and kind as a batch. Return False if the engine has no batch revocation."""
-        found = self._find_secret_type(leases[0])
-        if found is None or found[1].revoke is None:
+        resolved = self._find_secret_type(leases[0])
+        if resolved is None or resolved[1].revoke is None:
             return True
-        route, secret = found
+        route, secret = resolved
         if secret.revoke_together is None:
             return False
         await secret.revoke_together(route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases])
@@ -38,27 +38,29 @@ class LeasedSecrets:
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
-        found = self._find_secret_type(leases[0])
-        if found is not None and found[1].drop is not None:
-            own = tx.at(found[0].engine.view)
+        resolved = self._find_secret_type(leases[0])
+        if resolved is not None and resolved[1].drop is not None:
+            engine_tx = tx.at(resolved[0].engine.view)
             for lease in leases:
-                found[1].drop(own, lease.internal)
+                resolved[1].drop(engine_tx, lease.internal)
 
     async def renew(self, lease: Lease, increment: float) -> Response:
         """Renew a lease through its engine. Raises BadRequest if it is not renewable."""
-        found = self._find_secret_type(lease)
-        if found is None or found[1].renew is None:
+        resolved = self._find_secret_type(lease)
+        if resolved is None or resolved[1].renew is None:
             raise BadRequest("lease is not renewable")
-        route = found[0]
+        route = resolved[0]
         request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment
-        return await found[1].renew(route.engine, request) or Response()
+        return await resolved[1].renew(route.engine, request) or Response()
 
     async def prolong(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
-        found = self._find_secret_type(lease)
-        if found is not None and found[1].prolong is not None:
-            await found[1].prolong(found[0].engine, _build_request(Operation.RENEW, found[0], lease), expire_time)
+        resolved = self._find_secret_type(lease)
+        if resolved is not None and resolved[1].prolong is not None:
+            await resolved[1].prolong(
+                resolved[0].engine, _build_request(Operation.RENEW, resolved[0], lease), expire_time
+            )
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
         """Run an engine's task and return its next due time, or None. Raises SystemUnreachable for a tainted mount."""

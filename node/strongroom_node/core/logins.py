@@ -52,7 +52,7 @@ class LoginProcessor:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = _parse_mfa_headers(request) if enforcements else {}
         if enforcements and not factors:
-            made = await self._pending.store(
+            request_id = await self._pending.store(
                 login,
                 entity_id,
                 path=request.path,
@@ -60,7 +60,7 @@ class LoginProcessor:
                 address=request.remote_address,
                 changes=changes,
             )
-            needed = {"mfa_request_id": made, "mfa_constraints": self.gate.describe_requirement(enforcements)}
+            needed = {"mfa_request_id": request_id, "mfa_constraints": self.gate.describe_requirement(enforcements)}
             response.auth = Auth(mfa_requirement=needed)
             response.warn(MFA_REQUIRED)
             return
@@ -145,8 +145,8 @@ class LoginProcessor:
         parts = self._parts
         identity_policies = parts.identity.get_policies(entity_id) if entity_id else ()
         mount = parts.mounts.require_live(mount, path)
-        place = LoginContext(path, mount.config.token_type, parts.mounts.get_ttl_limits(mount))
-        decided = draft_login_token(login, entity_id, identity_policies, place, parts.now())
+        context = LoginContext(path, mount.config.token_type, parts.mounts.get_ttl_limits(mount))
+        decided = draft_login_token(login, entity_id, identity_policies, context, parts.now())
         token, entry = await parts.tokens.create(decided.entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(decided.warnings)

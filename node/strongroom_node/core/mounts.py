@@ -56,7 +56,7 @@ class MountTable:
         self.limits_usual = limits_usual
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
-        self._known: dict[str, dict[str, Known[Mount]]] = {folder: {} for folder in _FOLDERS}
+        self._known: dict[str, dict[str, Known[Mount]]] = {prefix: {} for prefix in _FOLDERS}
 
     @property
     def generation(self) -> int:
@@ -68,10 +68,10 @@ class MountTable:
         generation = self._barrier.generation("mounts")
         if generation != self._generation:
             self._known = {
-                folder: self._view.table(folder, _decode_mount, known) for folder, known in self._known.items()
+                prefix: self._view.table(prefix, _decode_mount, cached) for prefix, cached in self._known.items()
             }
-            found = (entry.value for table in self._known.values() for entry in table.values())
-            self._mounts = {mount.path: mount for mount in found}
+            entries = (entry.value for table in self._known.values() for entry in table.values())
+            self._mounts = {mount.path: mount for mount in entries}
             self._generation = generation
         return self._mounts
 
@@ -120,8 +120,8 @@ class MountTable:
     def _put(self, tx: Transaction, mount: Mount) -> None:
         """Write an entry, checking its path against both applied and in-flight mounts."""
         others: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
-        for folder in _FOLDERS:
-            others |= {uuid: tx.get_checked(folder + uuid, _decode_mount) for uuid in tx.unapplied(folder)}
+        for prefix in _FOLDERS:
+            others |= {uuid: tx.get_checked(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
         others.pop(mount.uuid, None)
         _require_free_path(mount.path, (other.path for other in others.values() if other is not None))
         tx.put(_build_storage_key(mount), msgspec.msgpack.encode(mount))

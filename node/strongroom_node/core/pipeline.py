@@ -112,10 +112,10 @@ class Pipeline:
         if mount.config.trim_request_trailing_slashes:  # before the policy check, or a slash would evade a denial
             request.path = trim_trailing_slash(request.path, request.operation)
         request.relative = request.path[len(mount.path) :]
-        found = route.match(request.relative, request.operation)
-        if found is None:
+        matched = route.match(request.relative, request.operation)
+        if matched is None:
             return route
-        declaration, request.fields = found
+        declaration, request.fields = matched
         request.declaration = declaration
         named = route.names.get(id(declaration))
         if named is not None:  # canonicalize the path for audit records, leases and quotas
@@ -302,8 +302,8 @@ def _check_list(data: dict[str, Any], limit: int) -> None:
     if not limit or len(names) <= limit:
         return
     data["keys"] = names[:limit]
-    if known := data.get("key_info"):
-        data["key_info"] = {name: known[name] for name in names[:limit] if name in known}
+    if key_info := data.get("key_info"):
+        data["key_info"] = {name: key_info[name] for name in names[:limit] if name in key_info}
 
 
 async def _read_body(request: Request) -> None:

@@ -37,9 +37,9 @@ class PluginCatalog:
 
     def find_type(self, name: str, *, is_auth: bool) -> EngineType:
         """Return the type with this name. Raises BadRequest with Vault's message."""
-        found = self._provided.get((name, is_auth))
-        if found is not None:
-            return found
+        engine_type = self._provided.get((name, is_auth))
+        if engine_type is not None:
+            return engine_type
         if is_auth and name in auth_registry.BUILTIN:
             return auth_registry.load_auth_method(name)
         if not is_auth and name in engine_registry.BUILTIN:

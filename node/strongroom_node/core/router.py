@@ -45,11 +45,11 @@ class Route:
 
     def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
-        found = self.match(path[len(self.mount.path) :], Operation.HELP)
-        named = None if found is None else self.names.get(id(found[0]))
-        if found is None or named is None:
+        matched = self.match(path[len(self.mount.path) :], Operation.HELP)
+        named = None if matched is None else self.names.get(id(matched[0]))
+        if matched is None or named is None:
             return path
-        return self.mount.path + named.written(named.read(found[1]))
+        return self.mount.path + named.written(named.read(matched[1]))
 
     def find_spelling(self, path: Path) -> Spelling | None:
         """Return where full paths that match `path` contain a name with several spellings, or None."""
@@ -94,14 +94,14 @@ class Router:
             if prefix in mounts:
                 return self._create_route(mounts[prefix])
             at = path.find("/", at + 1, self._longest)
-        whole = path + "/"
-        return self._create_route(mounts[whole]) if whole in mounts else None
+        with_slash = path + "/"
+        return self._create_route(mounts[with_slash]) if with_slash in mounts else None
 
     def find_spelling(self, path: str) -> Spelling | None:
         """Return `Route.find_spelling` for a full path, outside of a request."""
         route = self.find(path)
-        found = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
-        return None if route is None or found is None else route.find_spelling(found[0])
+        matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
+        return None if route is None or matched is None else route.find_spelling(matched[0])
 
     def select_node(self, request: Request) -> Where:
         """Return which node should handle a request, based on this node's state."""
@@ -181,9 +181,9 @@ class Router:
             raise Sealed
         kind, engine = self._make(mount)
         paths = kind.paths_for(mount) if kind.paths_for is not None else kind.paths
-        known = self._tables.get(id(paths))
-        if known is None or known[0].paths is not paths:
-            known = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
-        route = Route(mount=mount, type=kind, engine=engine, table=known[0], names=known[1])
+        path_table = self._tables.get(id(paths))
+        if path_table is None or path_table[0].paths is not paths:
+            path_table = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
+        route = Route(mount=mount, type=kind, engine=engine, table=path_table[0], names=path_table[1])
         self._routes[mount.path] = route
         return route

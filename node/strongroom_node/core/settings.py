@@ -21,11 +21,11 @@ class ClusterSettings:
         generation = self._barrier.generation("config")
         if generation != self._generation:
             self._known, self._generation = {}, generation
-        found = self._known.get(name)
-        if found is None:
+        cached = self._known.get(name)
+        if cached is None:
             value = self._view.get(name)
-            found = self._known[name] = {} if value is None else dict(unpack(value))
-        return found
+            cached = self._known[name] = {} if value is None else dict(unpack(value))
+        return cached
 
     def cluster_id(self) -> str:
         """Return the cluster ID, or "" before there is one. Raises BarrierSealed."""
@@ -42,6 +42,6 @@ class ClusterSettings:
         with self._view.transaction() as tx:
             stored = tx.get(name)
             before: dict[str, Any] = {} if stored is None else dict(unpack(stored))
-            after = {known: kept for known, kept in before.items() if known.lower() != key.lower()}
+            after = {old_key: old_value for old_key, old_value in before.items() if old_key.lower() != key.lower()}
             tx.put(name, pack(after if value is None else {**after, key: value}))
         await tx.commit()

@@ -24,16 +24,16 @@ def get_node_info(parts: Components, *, is_removed: bool = False) -> NodeInfo:
 
 def build_snapshot_origin(parts: Components, keeper: SealManager) -> SnapshotSource:
     """Return the origin metadata for a snapshot taken on this node."""
-    known, seal = get_node_info(parts), keeper.get_seal_status()
+    info, seal = get_node_info(parts), keeper.get_seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
-    return SnapshotSource(PRODUCT_VERSION, known.cluster_id, known.cluster_name, shares)
+    return SnapshotSource(PRODUCT_VERSION, info.cluster_id, info.cluster_name, shares)
 
 
 def build_health_status(
     parts: Components, auditing: AuditManager, *, is_initialized: bool, is_active: bool, are_reads_failing: bool
 ) -> dict[str, Any]:
     """Return the body of `sys/health`."""
-    known = get_node_info(parts)
+    info = get_node_info(parts)
     is_sealed = parts.barrier.is_sealed
     replication = "unknown" if is_sealed else "disabled"
     state: dict[str, Any] = {
@@ -55,6 +55,6 @@ def build_health_status(
         state["reads_failing"] = True
     if lagging := sum(feeder.is_lagging for feeder in auditing.deliveries):
         state["lagging_audit_devices"] = lagging
-    if known.cluster_name:
-        state |= {"cluster_name": known.cluster_name, "cluster_id": known.cluster_id}
+    if info.cluster_name:
+        state |= {"cluster_name": info.cluster_name, "cluster_id": info.cluster_id}
     return state

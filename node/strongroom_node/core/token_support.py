@@ -66,7 +66,7 @@ class CoreTokenSupport:
         route = self._router.find(entry.path)
         if route is None or route.type.renew_login is None:
             return None
-        asked = Request(
+        renewal = Request(
             operation=Operation.RENEW,
             path=entry.path,
             mount=route.mount,
@@ -76,8 +76,8 @@ class CoreTokenSupport:
             client_certificate=request.client_certificate,
             client_chain=request.client_chain,
         )
-        answer = await route.type.renew_login(route.engine, asked)
-        login = None if answer is None else answer.login
+        response = await route.type.renew_login(route.engine, renewal)
+        login = None if response is None else response.login
         if login is None:
             return None
         if entry.entity_id and login.groups is not None:

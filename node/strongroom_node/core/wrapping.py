@@ -152,9 +152,9 @@ class ResponseWrapper:
             explicit_max_ttl=record.creation_ttl,
         )
         token, entry = self._tokens.create_in(tx, draft)
-        own = tx.at(self._cubbyholes)
-        own.put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
-        own.put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
+        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx.put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
+        cubbyhole_tx.put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
         return token, entry
 
     # --- unwrapping
@@ -165,12 +165,12 @@ class ResponseWrapper:
         If `token` is empty or the request's own, the request has already consumed it. Any other token is deleted in the
         transaction that reads the response, so exactly one of two concurrent callers succeeds. Raises BadRequest.
         """
-        own = self._get_own_entry(request, token)
-        if own is not None:
-            kept = self._cubbyholes.get(f"{own.key}/response")
-            if kept is None:
+        own_entry = self._get_own_entry(request, token)
+        if own_entry is not None:
+            stored = self._cubbyholes.get(f"{own_entry.key}/response")
+            if stored is None:
                 raise BadRequest(NOTHING_FOUND)
-            return _STORED_RESPONSE_DECODER.decode(kept).response.encode()
+            return _STORED_RESPONSE_DECODER.decode(stored).response.encode()
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -208,12 +208,12 @@ class ResponseWrapper:
         entry = self._lookup_wrapping_entry(self._extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID_TOKEN)
-        own = tx.at(self._cubbyholes)
-        kept, record = own.get(f"{entry.key}/response"), own.get(f"{entry.key}/wrapinfo")
-        if kept is None or record is None:
+        cubbyhole_tx = tx.at(self._cubbyholes)
+        stored, record = cubbyhole_tx.get(f"{entry.key}/response"), cubbyhole_tx.get(f"{entry.key}/wrapinfo")
+        if stored is None or record is None:
             raise BadRequest(NOTHING_FOUND)
         self._tokens.remove_in(tx, entry.key)
-        return decode_record(record), _STORED_RESPONSE_DECODER.decode(kept).response.encode()
+        return decode_record(record), _STORED_RESPONSE_DECODER.decode(stored).response.encode()
 
     # --- JWT format
 
@@ -224,9 +224,9 @@ class ResponseWrapper:
 
     async def _ensure_signing_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the cluster's JWT signing key, generating it on first use."""
-        known = self._core.get_checked(_KEY, decode_key)
-        if known is not None:
-            return known
+        stored_key = self._core.get_checked(_KEY, decode_key)
+        if stored_key is not None:
+            return stored_key
         fresh = ec.generate_private_key(ec.SECP521R1())
         with self._core.transaction() as tx:
             packed = tx.get(_KEY)

@@ -74,8 +74,8 @@ def list_storage_keys(lease: Lease) -> list[str]:
 
 def build_records(lease: Lease) -> dict[str, bytes]:
     """Return all records of a secret's lease by key. An index entry holds the lease ID unless its key does."""
-    own, *others = list_storage_keys(lease)
-    return {own: encode_lease(lease)} | {
+    lease_key, *others = list_storage_keys(lease)
+    return {lease_key: encode_lease(lease)} | {
         key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in others
     }
 
@@ -121,21 +121,21 @@ class LeaseIndex:
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
-        own, old = tx.at(self.view), {} if before is None else build_records(before)
+        index_tx, old = tx.at(self.view), {} if before is None else build_records(before)
         new = build_records(lease)
         for key in old.keys() - new.keys():
-            own.delete(key)
+            index_tx.delete(key)
         for key, value in new.items():
             if old.get(key) != value:
-                own.put(key, value)
+                index_tx.put(key, value)
         if lease.due:
             self.notify_due(lease.due)
 
     def delete(self, tx: Transaction, lease: Lease) -> None:
         """Delete a secret's lease and its index entries."""
-        own = tx.at(self.view)
+        index_tx = tx.at(self.view)
         for key in list_storage_keys(lease):
-            own.delete(key)
+            index_tx.delete(key)
 
     async def retry_irrevocable(self, is_meant: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""
@@ -157,11 +157,11 @@ class LeaseIndex:
 
     def set_due(self, tx: Transaction, lease_id: str, old: float, new: float, token: str = "") -> None:
         """Move an entry from one due time to another; 0 means no entry."""
-        own = tx.at(self.view)
+        index_tx = tx.at(self.view)
         if old and build_due_key(old, lease_id) != (build_due_key(new, lease_id) if new else ""):
-            own.delete("due/" + build_due_key(old, lease_id))
+            index_tx.delete("due/" + build_due_key(old, lease_id))
         if new:
-            own.put("due/" + build_due_key(new, lease_id), token.encode())
+            index_tx.put("due/" + build_due_key(new, lease_id), token.encode())
             self.notify_due(new)
 
     def list_due(self, limit: int, until: float = math.inf, after: str = "") -> list[DueEntry]:
@@ -198,12 +198,12 @@ class LeaseIndex:
 
     def expire_secrets(self, tx: Transaction, token: str, now: float, limit: int) -> int:
         """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means all are done."""
-        own = tx.at(self.view)
-        keys = own.walk(f"token/{token}", limit=limit)
+        index_tx = tx.at(self.view)
+        keys = index_tx.walk(f"token/{token}", limit=limit)
         for key in keys:
-            lease_id = (own.get(f"token/{token}/{key}") or b"").decode()
-            own.delete(f"token/{token}/{key}")
-            packed = own.get("id/" + lease_id) if lease_id else None
+            lease_id = (index_tx.get(f"token/{token}/{key}") or b"").decode()
+            index_tx.delete(f"token/{token}/{key}")
+            packed = index_tx.get("id/" + lease_id) if lease_id else None
             if packed is not None:
                 self.expire(tx, decode_lease(packed), now)
         return len(keys)
@@ -212,7 +212,7 @@ class LeaseIndex:
         """Make a secret's lease due immediately. An irrevocable lease is skipped unless `even_irrevocable`."""
         if lease.is_irrevocable and not even_irrevocable:
             return
-        ended = msgspec.structs.replace(
+        expired = msgspec.structs.replace(
             lease, expire_time=min(lease.expire_time, now), due=DUE_IMMEDIATELY, attempts=0, is_irrevocable=False
         )
-        self.put(tx, ended, lease)
+        self.put(tx, expired, lease)

@@ -50,11 +50,11 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     if mount is None:
         raise Internal("a lease needs a mount")
     granted = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
-    ends, ttl, last_moment = granted.expire_time, granted.ttl, 0.0
+    expire_time, ttl, last_moment = granted.expire_time, granted.ttl, 0.0
     if owner.type == "batch":
         # A batch token cannot be revoked, so its leases must not outlive it.
         last_moment = owner.expire_time
-        ends, ttl = min(ends, last_moment), min(ttl, last_moment - now)
+        expire_time, ttl = min(expire_time, last_moment), min(ttl, last_moment - now)
     path = request.path.rstrip("/")
     lease = Lease(
         id=generate_lease_id(path, now),
@@ -64,12 +64,12 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         mount=mount.path,
         mount_accessor=mount.accessor,
         issue_time=now,
-        expire_time=ends,
+        expire_time=expire_time,
         ttl=ttl,
         max_ttl=secret.max_ttl,
         last_moment=last_moment,
         renewable=secret.renewable,
-        due=ends,
+        due=expire_time,
         batch_origin=describe_origin(owner) if owner.type == "batch" else None,
     )
     return lease, granted.warnings
@@ -110,8 +110,8 @@ class IntentStore:
         that cannot own a lease.
         """
         lease, warnings = compute_lease(request, secret, limits, self._now())
-        own = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
-        return LeaseIntent(self, replace(lease, system=system), making, secret, warnings, own, require_live)
+        engine_view = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
+        return LeaseIntent(self, replace(lease, system=system), making, secret, warnings, engine_view, require_live)
 
     def is_stored(self, lease_id: str) -> bool:
         """Return whether a lease or an intent with this ID exists."""

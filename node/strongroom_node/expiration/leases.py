@@ -109,12 +109,12 @@ class LeaseStore:
         if response is None or response.secret is None:
             return response
         now, secret = self.now(), response.secret
-        wish = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
-        granted = compute_ttl(wish, limits(lease.path), lease.issue_time, now)
-        ends = min(granted.expire_time, lease.last_moment) if lease.last_moment else granted.expire_time
-        ttl = min(granted.ttl, ends - now) if lease.last_moment else granted.ttl
-        if ends > lease.expire_time:
-            await prolong(lease, ends)
+        requested = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
+        granted = compute_ttl(requested, limits(lease.path), lease.issue_time, now)
+        expire_time = min(granted.expire_time, lease.last_moment) if lease.last_moment else granted.expire_time
+        ttl = min(granted.ttl, expire_time - now) if lease.last_moment else granted.ttl
+        if expire_time > lease.expire_time:
+            await prolong(lease, expire_time)
         with self._view.transaction() as tx:
             packed = tx.get("id/" + lease_id)
             if packed is None:
@@ -124,8 +124,8 @@ class LeaseStore:
             renewed = replace(
                 stored,
                 ttl=ttl,
-                expire_time=ends,
-                due=ends,
+                expire_time=expire_time,
+                due=expire_time,
                 last_renewal=now,
                 internal=secret.internal or stored.internal,
                 renewable=secret.renewable,
@@ -191,10 +191,10 @@ class LeaseStore:
         if self.get_stored(prefix) is not None:
             await (self.revoke(prefix, force=force) if sync or force else self.revoke_later(prefix))
             return
-        folder = f"{prefix}/" if prefix else ""
+        directory = f"{prefix}/" if prefix else ""
         after = ""
         while names := self._view.walk("id/" + prefix, after, PAGE_SIZE):
-            lease_ids = [folder + name for name in names]
+            lease_ids = [directory + name for name in names]
             if sync or force:
                 await self._revoke_leases(lease_ids, force=force)
             else:
@@ -219,8 +219,8 @@ class LeaseStore:
 
     def list_irrevocable(self, limit: int = -1) -> list[Lease]:
         """Return at most `limit` irrevocable leases, which are retried only once a day."""
-        found = (self.get_stored(lease_id) for lease_id in self._view.walk("irrevocable", limit=limit))
-        return [lease for lease in found if lease is not None]
+        leases = (self.get_stored(lease_id) for lease_id in self._view.walk("irrevocable", limit=limit))
+        return [lease for lease in leases if lease is not None]
 
     def count_irrevocable(self) -> dict[str, int]:
         """Count the irrevocable leases by mount accessor."""

@@ -132,9 +132,9 @@ class LeaseRevoker:
         finish_at = self._now() + FINISH_SECONDS
         current: list[Lease] = []
 
-        def claim(tx: Transaction, known: Lease) -> None:
-            lease = self._index.get_in_transaction(tx, known.id)
-            if lease is None or (exactly and lease is not known and lease != known):
+        def claim(tx: Transaction, previous: Lease) -> None:
+            lease = self._index.get_in_transaction(tx, previous.id)
+            if lease is None or (exactly and lease is not previous and lease != previous):
                 return
             if lease.making is not None:
                 claimed = replace(lease, making=replace(lease.making, is_claimed=True))
@@ -238,8 +238,8 @@ class LeaseRevoker:
         """Mark leases as held until their system can take them. This costs one write per lease and hour."""
         now, held = self._now(), list(leases)
 
-        def hold(tx: Transaction, known: Lease) -> None:
-            lease = self._index.get_in_transaction(tx, known.id)
+        def hold(tx: Transaction, previous: Lease) -> None:
+            lease = self._index.get_in_transaction(tx, previous.id)
             if lease is not None and not (lease.is_held and lease.due > now):
                 self._index.put(tx, replace(lease, is_held=True, due=now + HELD_SECONDS), lease)
 

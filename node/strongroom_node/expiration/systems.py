@@ -175,12 +175,12 @@ class RevocationQueues:
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
         """Load held leases from the store into the queue. An unreadable lease is left to its entry in the due index."""
         limit = queue.get_batch_size(self._now())
-        folder, view = f"held/{key}", self._index.view
-        names = view.walk(folder, queue.cursor, limit) or view.walk(folder, "", limit)
+        prefix, view = f"held/{key}", self._index.view
+        names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)
         queue.cursor = names[-1] if names else ""
         lost = []
         for name in names:
-            lease_id = (view.get(f"{folder}/{name}") or b"").decode()
+            lease_id = (view.get(f"{prefix}/{name}") or b"").decode()
             try:
                 lease = self._index.get_lease(lease_id) if lease_id else None
             except DECODE_ERRORS:
@@ -192,7 +192,7 @@ class RevocationQueues:
         if lost:
             with view.transaction() as tx:
                 for name in lost:
-                    tx.delete(f"{folder}/{name}")
+                    tx.delete(f"{prefix}/{name}")
             await tx.commit()
 
     async def _record_results(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:

@@ -70,15 +70,15 @@ class TaskStore:
 
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
         """Store or replace a task. None deletes it."""
-        own = tx.at(self.view)
-        before = own.get("task/" + key)
+        task_tx = tx.at(self.view)
+        before = task_tx.get("task/" + key)
         if before is not None:
-            own.delete("when/" + build_due_key(decode_task(before).at, key))
+            task_tx.delete("when/" + build_due_key(decode_task(before).at, key))
         if task is None:
-            own.delete("task/" + key)
+            task_tx.delete("task/" + key)
             return
-        own.put("task/" + key, encode_task(task))
-        own.put("when/" + build_due_key(task.at, key), b"")
+        task_tx.put("task/" + key, encode_task(task))
+        task_tx.put("when/" + build_due_key(task.at, key), b"")
         self._index.notify_due(task.at)
 
 

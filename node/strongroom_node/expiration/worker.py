@@ -109,10 +109,10 @@ class ExpirationWorker:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None
         while True:
-            ended, next_at = await self._process_due_entries()
-            if not ended or ended == first:
+            expired, next_at = await self._process_due_entries()
+            if not expired or expired == first:
                 break  # a repeated entry could not even be rescheduled
-            first = ended  # the leases of the revoked tokens are now due
+            first = expired  # the leases of the revoked tokens are now due
         self.systems.start_workers()
         times = (next_at, self.systems.get_next_probe_time(), await self._tasks.start_due_tasks())
         return min((at for at in times if at is not None), default=None)
@@ -122,20 +122,20 @@ class ExpirationWorker:
         first, after = "", ""
         while True:
             now = self._now()
-            found = plan_revocations(self._index.list_due(BATCH_SIZE + 1, now, after), now, BATCH_SIZE)
-            tokens = [due for due in found.due if due.token]
+            plan = plan_revocations(self._index.list_due(BATCH_SIZE + 1, now, after), now, BATCH_SIZE)
+            tokens = [due for due in plan.due if due.token]
             await self._revoke_due_tokens(tokens)
-            await self._queue_due_secrets([due for due in found.due if not due.token])
+            await self._queue_due_secrets([due for due in plan.due if not due.token])
             first = first or (tokens[0].key if tokens else "")
-            if found.is_complete:
-                return first, found.next_at
-            after = found.due[-1].key
+            if plan.is_complete:
+                return first, plan.next_at
+            after = plan.due[-1].key
             await self._index.turns.wait_for_slot()
 
     # --- tokens
 
     async def _revoke_due_tokens(self, dues: list[DueEntry]) -> None:
-        stale, ended, damaged = [], [], []
+        stale, expired, damaged = [], [], []
         for due in dues:
             try:
                 entry = self._tokens.get_stored(due.token)
@@ -147,14 +147,14 @@ class ExpirationWorker:
             elif entry.revoked == "spare":
                 await self._tokens.revoke_orphan(due.token)
             else:
-                ended.append(due)
+                expired.append(due)
         await self._delete_stale_entries(stale)
-        if ended:
+        if expired:
             await self._index.turns.wait_for_slot()
         try:
-            await self._tokens.revoke(*(due.token for due in ended))
+            await self._tokens.revoke(*(due.token for due in expired))
         except DECODE_ERRORS:
-            for due in ended:
+            for due in expired:
                 try:
                     await self._tokens.revoke(due.token)
                 except DECODE_ERRORS:

@@ -41,7 +41,7 @@ def evaluate_cors(
         if not settings.get("enabled"):
             return None
     allowed = settings["allowed_origins"]
-    if "*" not in allowed and not any(origin.lower() == one.lower() for one in allowed):
+    if "*" not in allowed and not any(origin.lower() == candidate.lower() for candidate in allowed):
         # Browsers also send Origin with the web UI's own requests, to which CORS does not apply.
         if head.headers.get("Sec-Fetch-Site") == "same-origin" or origin == f"http://{head.headers.get('Host')}":
             return None
@@ -50,10 +50,10 @@ def evaluate_cors(
     # A wildcard origin must not let every site use the browser's credentials.
     if settings.get("allow_credentials") and "*" not in allowed:
         headers["Access-Control-Allow-Credentials"] = "true"
-    wanted = head.headers.get("Access-Control-Request-Method")
+    requested_method = head.headers.get("Access-Control-Request-Method")
     if head.method != "OPTIONS":
         return CORSDecision(headers)
-    if wanted is None or wanted not in _METHODS:
+    if requested_method is None or requested_method not in _METHODS:
         return CORSDecision(headers, EncodedResponse(405, content_type=""))
     headers["Access-Control-Allow-Methods"] = ", ".join(_METHODS)
     headers["Access-Control-Allow-Headers"] = ", ".join(settings["allowed_headers"])

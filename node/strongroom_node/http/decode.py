@@ -76,18 +76,18 @@ def parse_query(query: str) -> dict[str, Any]:
     """Parse a query string. A repeated parameter becomes a list."""
     if not query:
         return {}
-    found: dict[str, Any] = {}
+    parameters: dict[str, Any] = {}
     try:
         pairs = parse_form_pairs(query.encode())
     except ValueError:
         raise WireError(400, "failed to parse the query") from None
     for name, value in pairs:
-        if name in found:
-            before = found[name]
-            found[name] = [*before, value] if isinstance(before, list) else [before, value]
+        if name in parameters:
+            before = parameters[name]
+            parameters[name] = [*before, value] if isinstance(before, list) else [before, value]
         else:
-            found[name] = value
-    return found
+            parameters[name] = value
+    return parameters
 
 
 def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
@@ -177,14 +177,14 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     if method != "GET":
         raise WireError(405, verbs=VERBS)
     for name, operation in (("help", Operation.HELP), ("list", Operation.LIST), ("scan", Operation.SCAN)):
-        if (asked := fields.get(name)) is None:
+        if (value := fields.get(name)) is None:
             continue
-        if isinstance(asked, list):  # use the first value, as Go does
-            asked = asked[0]
-        if asked in _TRUE:
+        if isinstance(value, list):  # use the first value, as Go does
+            value = value[0]
+        if value in _TRUE:
             del fields[name]
             return operation
-        if asked not in _FALSE:
+        if value not in _FALSE:
             raise WireError(400)
     return Operation.READ
 

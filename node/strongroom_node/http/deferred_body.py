@@ -45,9 +45,9 @@ class DeferredBody:
 
     async def read(self, *, is_known: bool) -> dict[str, Any]:
         """Decode the body, which must be small without a valid token. Raises BadRequest or RequestTooLarge."""
-        found = decode_short_object(self._body, self._limits) if is_known else None
-        if found is not None:
-            return found
+        decoded = decode_short_object(self._body, self._limits) if is_known else None
+        if decoded is not None:
+            return decoded
         try:
             if not is_known:
                 return decode_small_body(self._body, self._content_type)

@@ -144,7 +144,7 @@ def _read_form(body: bytes, bytes_max: int) -> dict[str, Any]:
         pairs = parse_form_pairs(body)
     except ValueError:
         raise WireError(400, "error parsing form data") from None
-    found: dict[str, list[str]] = {}
+    values_by_name: dict[str, list[str]] = {}
     for name, value in pairs:
-        found.setdefault(name, []).append(value)
-    return {name: ",".join(values) for name, values in found.items()}
+        values_by_name.setdefault(name, []).append(value)
+    return {name: ",".join(values) for name, values in values_by_name.items()}

@@ -20,7 +20,7 @@ def parse_form_pairs(text: bytes) -> list[tuple[str, str]]:
     """Return the name-value pairs in order. Raises ValueError for too many pairs or invalid UTF-8."""
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError(f"more than {FIELDS_MAX} fields")
-    parted = [piece.partition(b"=") for piece in text.split(b"&") if piece]
+    parted = [field.partition(b"=") for field in text.split(b"&") if field]
     may_err = text.count(b"%") <= _FAULTY_ESCAPES_MAX
     return [(_percent_decode(name, may_err), _percent_decode(value, may_err)) for name, _, value in parted]
 
@@ -34,9 +34,9 @@ def _percent_decode(text: bytes, may_err: bool) -> str:
     escapes = text.count(b"%")
     if not escapes:
         return text.replace(b"+", b" ").decode()
-    made = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
-    if len(made) != len(text) - 2 * escapes or _BROKEN_LINE.search(text) is not None:
+    decoded = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
+    if len(decoded) != len(text) - 2 * escapes or _BROKEN_LINE.search(text) is not None:
         if not may_err:
             raise ValueError("an escape is broken")
-        made = unquote_to_bytes(text.replace(b"+", b" "))
-    return made.decode()
+        decoded = unquote_to_bytes(text.replace(b"+", b" "))
+    return decoded.decode()

@@ -18,17 +18,17 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     elif host.count(":") == 1:
         host = host.partition(":")[0]
     try:
-        found = ip_address(host)
+        parsed = ip_address(host)
     except ValueError:
         return None
-    mapped = found.ipv4_mapped if isinstance(found, IPv6Address) else None
-    return mapped or found
+    mapped = parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None
+    return mapped or parsed
 
 
 def is_in_networks(address: str, networks: tuple[Network, ...]) -> bool:
     """Return whether an address is in one of the networks."""
-    found = _parse_address(address)
-    return found is not None and any(found in network for network in networks)
+    parsed = _parse_address(address)
+    return parsed is not None and any(parsed in network for network in networks)
 
 
 def resolve_client_address(
@@ -57,7 +57,7 @@ def resolve_client_address(
     at = len(hops) - 1 - rule.hop_skips
     if at < 0:
         raise WireError(400, "x-forwarded-for has fewer hops than are to be skipped")
-    found = _parse_address(hops[at])
-    if found is None:
+    parsed = _parse_address(hops[at])
+    if parsed is None:
         raise WireError(400, "malformed x-forwarded-for header")
-    return str(found), 0
+    return str(parsed), 0

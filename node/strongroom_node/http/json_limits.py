@@ -54,13 +54,13 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
     Strings are parsed only if a plain count exceeds a limit.
     """
     opened = quotes = commas = escapes = long = 0
-    for piece in _split_into_chunks(body, _COUNT_CHUNK_BYTES):
-        opened += count(piece, b"[", limits.depth + 1) + count(piece, b"{", limits.depth + 1)
-        quotes += count(piece, b'"', 2 * limits.strings + 1)
-        commas += count(piece, b",", limits.entries + 1)
-        long += _count_long_numbers(piece)
+    for chunk in _split_into_chunks(body, _COUNT_CHUNK_BYTES):
+        opened += count(chunk, b"[", limits.depth + 1) + count(chunk, b"{", limits.depth + 1)
+        quotes += count(chunk, b'"', 2 * limits.strings + 1)
+        commas += count(chunk, b",", limits.entries + 1)
+        long += _count_long_numbers(chunk)
         if len(body) > ESCAPES_MAX:
-            escapes += count(piece, b"\\", ESCAPES_MAX + 1)
+            escapes += count(chunk, b"\\", ESCAPES_MAX + 1)
             yield
     if escapes > ESCAPES_MAX:
         raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escapes")
@@ -78,11 +78,11 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
     quotes = opened = commas = depth = long = 0
     is_escaped = is_inside = False
-    for whole in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
-        piece = whole[is_escaped:]
-        is_escaped = bool((len(piece) - len(piece.rstrip(b"\\"))) % 2)
-        piece = piece[: len(piece) - is_escaped]
-        parts = piece.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')
+    for raw_chunk in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
+        chunk = raw_chunk[is_escaped:]
+        is_escaped = bool((len(chunk) - len(chunk.rstrip(b"\\"))) % 2)
+        chunk = chunk[: len(chunk) - is_escaped]
+        parts = chunk.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')
         outside = b"".join(parts[is_inside::2])
         quotes += len(parts) - 1
         is_inside = bool(quotes % 2)

@@ -82,9 +82,9 @@ def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedRespon
     return build_json_response(core.leader())
 
 
-def is_local_client(caller: str, own: object) -> bool:
-    """Return whether the client is on this machine. `own` is the connection's local socket address."""
-    own_address = own[0] if isinstance(own, tuple) else caller  # a Unix socket is always local
+def is_local_client(caller: str, local_address: object) -> bool:
+    """Return whether the client is on this machine. `local_address` is the connection's local socket address."""
+    own_address = local_address[0] if isinstance(local_address, tuple) else caller  # a Unix socket is always local
     return not caller or caller == own_address or is_in_networks(caller, _LOOPBACK)
 
 
@@ -106,10 +106,10 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     if joining is None:
         raise WireError(400, "raft storage is not in use")
     was_member = core.keeper.is_initialized
-    answer = build_json_response(
+    response = build_json_response(
         await joining.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
     )
-    return answer.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else answer
+    return response.adding({WARNING_HEADER: REMOTE_JOIN_DENIED}) if was_member else response
 
 
 async def handle_ceremony(
@@ -148,8 +148,10 @@ def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedRespon
     """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
         raise WireError(405, verbs=["GET"])
-    wanted = parse_query(query).get("format", "")
-    return core.parts.metrics.render(wanted if isinstance(wanted, str) else "", head.headers.get("Accept", ""))
+    output_format = parse_query(query).get("format", "")
+    return core.parts.metrics.render(
+        output_format if isinstance(output_format, str) else "", head.headers.get("Accept", "")
+    )
 
 
 LocalHandler = Callable[["Core", RequestHead, str], EncodedResponse]

@@ -73,17 +73,17 @@ class PeerRequests:
             if forwarded.header.get(KIND) == "request":
                 request = decode_request(forwarded.payload, defer_forwarded_body)
                 request.lead = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
-                answer = await self._handle_request(request)
+                response = await self._handle_request(request)
                 index = request.index
             else:
-                answer = await self._handle_internal(peers, forwarded)
+                response = await self._handle_internal(peers, forwarded)
         except (ForwardRejected, ForwardOutcomeUnknown):
             raise
         except WireInvalid as error:
-            answer = build_exception_response(BadRequest(str(error)))
+            response = build_exception_response(BadRequest(str(error)))
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
-            answer = build_exception_response(error)
-        return pack_response(answer, index)
+            response = build_exception_response(error)
+        return pack_response(response, index)
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
@@ -124,8 +124,8 @@ class PeerRequests:
         return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
 
 
-def _parse_term(told: str, request_id: str) -> int:
+def _parse_term(text: str, request_id: str) -> int:
     """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
-    if not (told.isascii() and told.isdigit() and len(told) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
+    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
         raise WireInvalid("a forwarded request has an invalid term or ID")
-    return int(told)
+    return int(text)

@@ -77,14 +77,14 @@ class Responder(ABC):
                 cors = evaluate_cors(self.parts, settings.cors, origin, head)
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
-            made = self._route(head, body, path, query, remote, connection, upload)
+            result = self._route(head, body, path, query, remote, connection, upload)
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
-            made = build_exception_response(error)
-        if not isinstance(made, EncodedResponse):
-            return made if cors is None else _add_cors_headers(made, cors)
+            result = build_exception_response(error)
+        if not isinstance(result, EncodedResponse):
+            return result if cors is None else _add_cors_headers(result, cors)
         if cors is not None:
-            made = made.adding(cors.headers)
-        return made
+            result = result.adding(cors.headers)
+        return result
 
     def _route(
         self,
@@ -142,12 +142,12 @@ class Responder(ABC):
             response = await self.handle(request)
             if response is not None and response.stream is not None:
                 return await start_stream(response.stream, response.headers)
-            answer = encode_response(request.id, response)
+            encoded = encode_response(request.id, response)
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
-            return answer.adding({INDEX_HEADER: format_index_header(self.parts.settings.cluster_id(), request.index)})
-        return answer
+            return encoded.adding({INDEX_HEADER: format_index_header(self.parts.settings.cluster_id(), request.index)})
+        return encoded
 
 
 class CoreResponder(Responder):
@@ -170,8 +170,8 @@ class CoreResponder(Responder):
         """Handle a local endpoint with the core. Raises WireError."""
         if path == local.JOIN_PATH:
             local.require_local_client(self.core, is_here=is_here)
-        answers = self.local.get(path)
-        return self._run_ceremony(head, body, path, remote) if answers is None else answers(self.core, head, query)
+        handler = self.local.get(path)
+        return self._run_ceremony(head, body, path, remote) if handler is None else handler(self.core, head, query)
 
     async def _run_ceremony(
         self, head: RequestHead, body: bytes, path: str, remote: tuple[str, int]

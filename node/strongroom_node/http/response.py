@@ -76,10 +76,10 @@ class DateLine:
         return self._line
 
 
-def serialize_head(answer: EncodedResponse, fixed: StaticHeaders, date: bytes, *, closes: bool) -> bytes:
+def serialize_head(response: EncodedResponse, fixed: StaticHeaders, date: bytes, *, closes: bool) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
-    start = _format_head_prefix(answer.status, answer.content_type, fixed.lines, closes) + date
-    headers = answer.headers
+    start = _format_head_prefix(response.status, response.content_type, fixed.lines, closes) + date
+    headers = response.headers
     if headers:
         chosen = fixed.chosen
         start += "".join(
@@ -89,7 +89,7 @@ def serialize_head(answer: EncodedResponse, fixed: StaticHeaders, date: bytes, *
 
 
 def serialize_response(
-    answer: EncodedResponse,
+    response: EncodedResponse,
     fixed: StaticHeaders = DEFAULT_HEADERS,
     date: bytes = b"",
     *,
@@ -97,9 +97,9 @@ def serialize_response(
     is_head: bool = False,
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    start = serialize_head(answer, fixed, date, closes=closes)
-    body = answer.body
-    if answer.status in _BODILESS:
+    start = serialize_head(response, fixed, date, closes=closes)
+    body = response.body
+    if response.status in _BODILESS:
         return start + b"\r\n"
     if is_head:
         return b"%bContent-Length: %d\r\n\r\n" % (start, len(body))

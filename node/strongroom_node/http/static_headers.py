@@ -29,8 +29,8 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
     def __init__(self, settings: ListenerSettings) -> None:
         super().__init__()
         self._custom = settings.custom_headers
-        own = {"X-Vault-Hostname": settings.hostname, "X-Vault-Raft-Node-ID": settings.raft_node_id}
-        self._own = {name: value for name, value in own.items() if value}
+        node_headers = {"X-Vault-Hostname": settings.hostname, "X-Vault-Raft-Node-ID": settings.raft_node_id}
+        self._own = {name: value for name, value in node_headers.items() if value}
 
     def __missing__(self, status: int) -> StaticHeaders:
         """Build and cache the header lines for `status`."""
@@ -41,16 +41,16 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
             custom.get(str(status), {}),
             self._own,
         )
-        found = self[status] = StaticHeaders(
-            format_static_headers(*layers), frozenset(name.lower() for one in layers for name in one)
+        headers = self[status] = StaticHeaders(
+            format_static_headers(*layers), frozenset(name.lower() for layer in layers for name in layer)
         )
-        return found
+        return headers
 
 
 def format_static_headers(*layers: Mapping[str, str]) -> str:
     """Format the built-in headers, overridden and extended by each layer in order. Names are case-insensitive."""
-    found = {name.lower(): (name, value) for layer in (_BUILTIN_HEADERS, *layers) for name, value in layer.items()}
-    return "".join(format_header_line(name, value) for name, value in found.values())
+    headers = {name.lower(): (name, value) for layer in (_BUILTIN_HEADERS, *layers) for name, value in layer.items()}
+    return "".join(format_header_line(name, value) for name, value in headers.values())
 
 
 def format_header_line(name: str, value: str) -> str:

@@ -28,20 +28,20 @@ class _ClientDisconnected(Exception):
 
 async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedResponse:
     """Build a streaming response with its first chunk, so that an early failure still gets a normal error response."""
-    pieces = aiter(stream.pieces)
+    chunks = aiter(stream.pieces)
     try:
-        first = await anext(pieces, b"")
+        first = await anext(chunks, b"")
     except BaseException:
         stream.pieces.close()
         raise
-    return EncodedResponse(200, first, stream.content_type, headers or None, _RemainingChunks(stream.pieces, pieces))
+    return EncodedResponse(200, first, stream.content_type, headers or None, _RemainingChunks(stream.pieces, chunks))
 
 
 class _RemainingChunks:
     """The chunks after the first."""
 
-    def __init__(self, whole: ChunkedBody, rest: AsyncIterator[bytes]) -> None:
-        self._whole, self._rest = whole, rest
+    def __init__(self, source: ChunkedBody, rest: AsyncIterator[bytes]) -> None:
+        self._whole, self._rest = source, rest
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         return self._rest
@@ -53,8 +53,8 @@ class _RemainingChunks:
 async def send_stream(
     connection: "HTTPConnection",
     head: RequestHead,
-    answer: EncodedResponse,
-    pieces: ChunkedBody,
+    response: EncodedResponse,
+    chunks: ChunkedBody,
     listener: "Listener",
     *,
     closes: bool,
@@ -64,7 +64,7 @@ async def send_stream(
     On failure the connection is reset, so that the client can tell that the response is incomplete.
     """
     try:
-        await _write_chunks(connection, head, answer, pieces, listener, closes=closes)
+        await _write_chunks(connection, head, response, chunks, listener, closes=closes)
     except BaseException as error:
         connection.state = states.CLOSED[connection.state]
         _reset_connection(connection.transport)
@@ -77,8 +77,8 @@ async def send_stream(
 async def _write_chunks(
     connection: "HTTPConnection",
     head: RequestHead,
-    answer: EncodedResponse,
-    pieces: ChunkedBody,
+    response: EncodedResponse,
+    chunks: ChunkedBody,
     listener: "Listener",
     *,
     closes: bool,
@@ -89,12 +89,12 @@ async def _write_chunks(
     transport, loop = connection.transport, listener.loop
     pace = TransferRate(loop.time(), listener.settings.timeouts.write)
     try:
-        start = serialize_head(answer, listener.fixed[answer.status], listener.date(), closes=closes) + framing
+        start = serialize_head(response, listener.fixed[response.status], listener.date(), closes=closes) + framing
         if head.method == "HEAD":
             transport.write(start)
             return
-        transport.write(start + _frame_chunk(answer.body, chunked=chunked))
-        rest = aiter(pieces)
+        transport.write(start + _frame_chunk(response.body, chunked=chunked))
+        rest = aiter(chunks)
         while True:
             connection.deadline = pace.deadline(loop.time())
             while connection.stalled is not None and connection.state is not states.DISCONNECTED:
@@ -102,18 +102,18 @@ async def _write_chunks(
             _require_client(connection)
             pace.pause(loop.time())
             connection.deadline = loop.time() + CHUNK_TIMEOUT_SECONDS
-            piece = await anext(rest, None)
+            chunk = await anext(rest, None)
             pace.resume(loop.time())
             _require_client(connection)
-            if piece is None or (not piece and listener.is_draining):
+            if chunk is None or (not chunk and listener.is_draining):
                 break
-            pace.record_bytes(len(piece))
-            transport.write(_frame_chunk(piece, chunked=chunked))
+            pace.record_bytes(len(chunk))
+            transport.write(_frame_chunk(chunk, chunked=chunked))
         if chunked:
             transport.write(_LAST_CHUNK)
     finally:
         connection.deadline = 0.0
-        pieces.close()
+        chunks.close()
 
 
 def _require_client(connection: "HTTPConnection") -> None:
@@ -129,5 +129,5 @@ def _reset_connection(transport: Any) -> None:
     transport.abort()
 
 
-def _frame_chunk(piece: bytes, *, chunked: bool) -> bytes:
-    return b"%x\r\n%b\r\n" % (len(piece), piece) if chunked and piece else piece
+def _frame_chunk(chunk: bytes, *, chunked: bool) -> bytes:
+    return b"%x\r\n%b\r\n" % (len(chunk), chunk) if chunked and chunk else chunk

@@ -18,21 +18,21 @@ def get(tx: Transaction, entity_id: str) -> Entity | None:
 
 def get_by_name(tx: Transaction, name: str) -> Entity | None:
     """Return the entity with this name, or None."""
-    found = tx.get(keys.ENTITY_NAME + keys.encode_name(name))
-    return None if found is None else get(tx, keys.unpack_pair(found)[0])
+    entity_id = tx.get(keys.ENTITY_NAME + keys.encode_name(name))
+    return None if entity_id is None else get(tx, keys.unpack_pair(entity_id)[0])
 
 
 def get_by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
     """Return the entity that has this alias name on the mount, or None."""
-    found = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-    return None if found is None else get(tx, keys.unpack_pair(found)[1])
+    entity_id = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+    return None if entity_id is None else get(tx, keys.unpack_pair(entity_id)[1])
 
 
 def build_entity(tx: Transaction, now: int, name: str = "") -> Entity:
     """Build an entity without storing it. Generate a unique name if none is provided."""
     while not name:
-        made = f"entity_{random_bytes(4).hex()}"
-        name = made if get_by_name(tx, made) is None else ""
+        generated_name = f"entity_{random_bytes(4).hex()}"
+        name = generated_name if get_by_name(tx, generated_name) is None else ""
     return Entity(id=random_uuid(), name=name, created=now, updated=now)
 
 
@@ -94,8 +94,8 @@ def put_alias(tx: Transaction, entity: Entity, alias: Alias, now: int) -> Entity
 
 def remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> Entity:
     """Remove an alias from an entity."""
-    kept = tuple(alias for alias in entity.aliases if alias.id != alias_id)
-    after = msgspec.structs.replace(entity, aliases=kept, updated=now)
+    aliases = tuple(alias for alias in entity.aliases if alias.id != alias_id)
+    after = msgspec.structs.replace(entity, aliases=aliases, updated=now)
     put(tx, entity, after)
     return after
 
@@ -122,19 +122,19 @@ def merge(tx: Transaction, target: Entity, sources: Sequence[Entity], keep: froz
 
 
 def _merge_aliases(target: Entity, source: Entity, keep: frozenset[str], now: int) -> tuple[Alias, ...]:
-    kept = {alias.mount_accessor: alias for alias in target.aliases}
+    aliases = {alias.mount_accessor: alias for alias in target.aliases}
     for alias in source.aliases:
-        rival = kept.get(alias.mount_accessor)
+        rival = aliases.get(alias.mount_accessor)
         if rival is not None and (rival.id in keep) == (alias.id in keep):
             raise BadRequest(
                 "the entities to be merged have aliases of the same mount: repeat the request naming exactly one alias "
                 f"ID of the mount {alias.mount_accessor} in 'conflicting_alias_ids_to_keep'"
             )
         if rival is None or alias.id in keep:
-            kept[alias.mount_accessor] = msgspec.structs.replace(
+            aliases[alias.mount_accessor] = msgspec.structs.replace(
                 alias, owner=target.id, updated=now, merged_from=(*alias.merged_from, source.id)
             )
-    return tuple(kept.values())
+    return tuple(aliases.values())
 
 
 def _build_alias_key(alias: Alias) -> str:

@@ -45,15 +45,15 @@ def get(source: RecordReader, group_id: str) -> Group | None:
 
 def get_by_name(tx: Transaction, name: str) -> Group | None:
     """Return the group with this name, or None."""
-    found = tx.get(keys.GROUP_NAME + keys.encode_name(name))
-    return None if found is None else get(tx, keys.unpack_pair(found)[0])
+    group_id = tx.get(keys.GROUP_NAME + keys.encode_name(name))
+    return None if group_id is None else get(tx, keys.unpack_pair(group_id)[0])
 
 
 def build_group(tx: Transaction, now: int, name: str, kind: str) -> Group:
     """Build a group without storing it. Generate a unique name if none is provided."""
     while not name:
-        made = f"group_{random_bytes(4).hex()}"
-        name = made if get_by_name(tx, made) is None else ""
+        generated_name = f"group_{random_bytes(4).hex()}"
+        name = generated_name if get_by_name(tx, generated_name) is None else ""
     return Group(id=random_uuid(), name=name, type=kind, created=now, updated=now, modify_index=0)
 
 
@@ -161,8 +161,8 @@ MemberChange = tuple[str, bool]
 
 def compute_member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[MemberChange]:
     """Return the changes that set a group's members to exactly these entities: removals first, then additions."""
-    wanted, present = set(entity_ids), set(list_members(tx, group_id))
-    left, joined = sorted(present - wanted), sorted(wanted - present)
+    desired, current = set(entity_ids), set(list_members(tx, group_id))
+    left, joined = sorted(current - desired), sorted(desired - current)
     return [*((entity_id, False) for entity_id in left), *((entity_id, True) for entity_id in joined)]
 
 
@@ -194,16 +194,16 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
 
     Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """
-    wanted, present = set(child_ids), set(list_children(tx, group_id))
+    desired, current = set(child_ids), set(list_children(tx, group_id))
     above = {group_id, *list_ancestors(tx, [group_id])}
-    for child in sorted(wanted - present):
+    for child in sorted(desired - current):
         if child in above:
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
         if len(above.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
         tx.put(f"{keys.GROUP_CHILD}{group_id}/{child}", keys.PRESENT)
         tx.put(f"{keys.GROUP_PARENT}{child}/{group_id}", keys.PRESENT)
-    for child in sorted(present - wanted):
+    for child in sorted(current - desired):
         _unlink_child(tx, group_id, child)
 
 
@@ -215,20 +215,20 @@ def compute_external_changes(
     The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
     remove their members.
     """
-    wanted: set[str] = set()
+    desired: set[str] = set()
     for name in names:
         found = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
         if found is not None:
-            wanted.add(keys.unpack_pair(found)[1])
-    present = list_direct_groups(source, entity_id)
+            desired.add(keys.unpack_pair(found)[1])
+    current = list_direct_groups(source, entity_id)
     left = []
-    for group_id in present:
-        group = None if group_id in wanted else get(source, group_id)
+    for group_id in current:
+        group = None if group_id in desired else get(source, group_id)
         if group is None or group.type != "external":
             continue
         if group.alias is None or group.alias.mount_accessor == accessor:
             left.append(group_id)
-    return sorted(wanted.difference(present)), left
+    return sorted(desired.difference(current)), left
 
 
 def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:

@@ -46,10 +46,10 @@ def encode_name(name: str) -> str:
     A long name is hashed and given a prefix that percent-encoding never produces, so that a caller cannot choose a name
     that collides with another name's key.
     """
-    one = lowercase_name(name)
-    quoted = quote(one, safe="", errors="surrogatepass")
+    lowercase = lowercase_name(name)
+    quoted = quote(lowercase, safe="", errors="surrogatepass")
     if len(quoted) > _NAME_BYTES_MAX:
-        return "!" + sha256(one.encode("utf-8", "surrogatepass")).hexdigest()
+        return "!" + sha256(lowercase.encode("utf-8", "surrogatepass")).hexdigest()
     return quoted.replace(".", "%2E") if quoted in {".", ".."} else quoted or "!"
 
 

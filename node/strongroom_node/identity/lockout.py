@@ -31,15 +31,15 @@ class LockoutRule:
     counter_reset: float = 900.0
     disabled: bool = False
 
-    def with_overrides(self, given: Mapping[str, Any]) -> "LockoutRule":
+    def with_overrides(self, overrides: Mapping[str, Any]) -> "LockoutRule":
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutRule(
-            threshold=max(1, int(_read_seconds(given, "lockout_threshold", self.threshold))),
-            duration=_read_seconds(given, "lockout_duration", self.duration),
-            counter_reset=_read_seconds(given, "lockout_counter_reset_duration", self.counter_reset)
-            if "lockout_counter_reset_duration" in given
-            else _read_seconds(given, "lockout_counter_reset", self.counter_reset),
-            disabled=_is_true(given.get("lockout_disable", given.get("disable_lockout", self.disabled))),
+            threshold=max(1, int(_read_seconds(overrides, "lockout_threshold", self.threshold))),
+            duration=_read_seconds(overrides, "lockout_duration", self.duration),
+            counter_reset=_read_seconds(overrides, "lockout_counter_reset_duration", self.counter_reset)
+            if "lockout_counter_reset_duration" in overrides
+            else _read_seconds(overrides, "lockout_counter_reset", self.counter_reset),
+            disabled=_is_true(overrides.get("lockout_disable", overrides.get("disable_lockout", self.disabled))),
         )
 
 
@@ -91,9 +91,9 @@ class UserLockout:
     def get_rule(self, mount: Mount) -> LockoutRule:
         """Return a mount's lockout settings. Its own take precedence over those of its type, then those for "all"."""
         rule = LockoutRule()
-        for given in (self.server.get("all"), self.server.get(mount.type), mount.config.user_lockout):
-            if given:
-                rule = rule.with_overrides(given)
+        for overrides in (self.server.get("all"), self.server.get(mount.type), mount.config.user_lockout):
+            if overrides:
+                rule = rule.with_overrides(overrides)
         return rule
 
     def check(self, mount: Mount, alias: str) -> None:
@@ -138,17 +138,17 @@ class UserLockout:
 
     def list_locked(self, now: float) -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor."""
-        found: dict[str, list[str]] = {}
+        locked_users: dict[str, list[str]] = {}
         for (accessor, alias), until in self._locked.items():
             if until > now:
-                found.setdefault(accessor, []).append(alias)
-        return found
+                locked_users.setdefault(accessor, []).append(alias)
+        return locked_users
 
     def delete_for_mount(self, accessor: str) -> None:
         """Delete the counters and lockouts of a mount's users."""
-        for known in (self._failures, self._locked):
-            for user in [user for user in known if user[0] == accessor]:
-                del known[user]
+        for table in (self._failures, self._locked):
+            for user in [user for user in table if user[0] == accessor]:
+                del table[user]
 
     def _lock_user(self, user: User, until: float, now: float) -> None:
         self._locked[user] = until
@@ -164,8 +164,8 @@ def _build_user_key(accessor: str, alias: str) -> User:
     return accessor, strip_accents(fold_case(alias))
 
 
-def _read_seconds(given: Mapping[str, Any], name: str, default: float) -> float:
-    value = given.get(name)
+def _read_seconds(overrides: Mapping[str, Any], name: str, default: float) -> float:
+    value = overrides.get(name)
     if value is None or isinstance(value, bool) or not isinstance(value, (str, int, float)):
         return default
     try:

@@ -45,10 +45,10 @@ class _CacheEntry:
 
     __slots__ = ("entity", "generation", "joined", "standing")
 
-    def __init__(self, entity: Entity | None, joined: int, standing: ResolvedEntity) -> None:
+    def __init__(self, entity: Entity | None, joined: int, resolved: ResolvedEntity) -> None:
         self.entity = entity
         self.joined = joined
-        self.standing = standing
+        self.standing = resolved
         self.generation = -1
 
 
@@ -93,13 +93,13 @@ class IdentityStore:
         entity = self.get_entity(entity_id)
         if entity is None:
             return None
-        shown = ("id", "name", "mount_accessor", "mount_type", "metadata", "custom_metadata")
+        field_names = ("id", "name", "mount_accessor", "mount_type", "metadata", "custom_metadata")
         return {
             "id": entity.id,
             "name": entity.name,
             "disabled": entity.disabled,
             "metadata": dict(entity.metadata or {}),
-            "aliases": [{name: getattr(alias, name) for name in shown} for alias in entity.aliases],
+            "aliases": [{name: getattr(alias, name) for name in field_names} for alias in entity.aliases],
             "groups": [{"id": group.id, "name": group.name} for group in self.list_groups(entity.id)],
         }
 
@@ -123,15 +123,15 @@ class IdentityStore:
         (`is_typed`) may be in any case. For any other name, raises PermissionDenied if the auth method previously
         reported it in a different case.
         """
-        wanted, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
-        known = self.get_entity_by_alias(mount.accessor, alias_name)
-        alias = None if known is None else known.get_alias(mount.accessor)
-        is_same = alias is not None and alias == _apply_login_to_alias(alias, spelling, wanted, custom_metadata)
-        if known is not None and is_same and not self._has_group_changes(mount, known.id, group_aliases):
-            return known.id
+        new_metadata, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
+        existing = self.get_entity_by_alias(mount.accessor, alias_name)
+        alias = None if existing is None else existing.get_alias(mount.accessor)
+        is_same = alias is not None and alias == _apply_login_to_alias(alias, spelling, new_metadata, custom_metadata)
+        if existing is not None and is_same and not self._has_group_changes(mount, existing.id, group_aliases):
+            return existing.id
         with self.view.transaction() as tx:
-            self._rename_alias(tx, mount, alias_name, former_names, wanted)
-            entity = self._record_login(tx, mount, alias_name, spelling, wanted, custom_metadata)
+            self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
+            entity = self._record_login(tx, mount, alias_name, spelling, new_metadata, custom_metadata)
             groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             await (
@@ -241,27 +241,27 @@ class IdentityStore:
 
     def get_entity(self, entity_id: str) -> Entity | None:
         """Return an entity by its ID or by the ID of an entity merged into it, which tokens may still carry."""
-        found = self.get_entity_exact(entity_id)
-        if found is None and keys.is_id(entity_id):
+        entity = self.get_entity_exact(entity_id)
+        if entity is None and keys.is_id(entity_id):
             target = self.view.get(keys.ENTITY_MERGED + entity_id)
             if target is not None:
                 return self.view.get_checked(keys.ENTITY + target.decode(), decode_entity)
-        return found
+        return entity
 
     def get_entity_by_name(self, name: str) -> Entity | None:
         """Return the entity with this name, or None."""
-        found = self.view.get(keys.ENTITY_NAME + keys.encode_name(name))
-        return None if found is None else self.get_entity(keys.unpack_pair(found)[0])
+        owner_id = self.view.get(keys.ENTITY_NAME + keys.encode_name(name))
+        return None if owner_id is None else self.get_entity(keys.unpack_pair(owner_id)[0])
 
     def get_entity_by_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias name on the mount, or None."""
-        found = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if found is None else self.get_entity(keys.unpack_pair(found)[1])
+        owner_id = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if owner_id is None else self.get_entity(keys.unpack_pair(owner_id)[1])
 
     def get_entity_by_alias_id(self, alias_id: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""
-        found = self.view.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
-        return None if found is None else self.get_entity(found.decode())
+        owner_id = self.view.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
+        return None if owner_id is None else self.get_entity(owner_id.decode())
 
     def get_group(self, group_id: str) -> Group | None:
         """Return the group with this ID, or None."""
@@ -269,24 +269,24 @@ class IdentityStore:
 
     def get_group_by_name(self, name: str) -> Group | None:
         """Return the group with this name, or None."""
-        found = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
-        return None if found is None else self.get_group(keys.unpack_pair(found)[0])
+        owner_id = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
+        return None if owner_id is None else self.get_group(keys.unpack_pair(owner_id)[0])
 
     def get_group_by_alias(self, accessor: str, name: str) -> Group | None:
         """Return the external group that has this alias name on the mount, or None."""
-        found = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if found is None else self.get_group(keys.unpack_pair(found)[1])
+        owner_id = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if owner_id is None else self.get_group(keys.unpack_pair(owner_id)[1])
 
     def get_group_by_alias_id(self, alias_id: str) -> Group | None:
         """Return the external group that has the alias with this ID, or None."""
-        found = self.view.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
-        return None if found is None else self.get_group(found.decode())
+        owner_id = self.view.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
+        return None if owner_id is None else self.get_group(owner_id.decode())
 
     def list_group_ids(self, entity_id: str) -> tuple[list[str], list[str]]:
         """Return the IDs of an entity's direct groups and of its inherited groups."""
         direct = groups.list_direct_groups(self.view, entity_id)
-        mine = frozenset(direct)
-        return direct, [group_id for group_id in groups.list_ancestors(self.view, direct) if group_id not in mine]
+        direct_ids = frozenset(direct)
+        return direct, [group_id for group_id in groups.list_ancestors(self.view, direct) if group_id not in direct_ids]
 
     def list_groups(self, entity_id: str) -> list[Group]:
         """Return all direct and inherited groups of an entity."""
@@ -303,22 +303,22 @@ class IdentityStore:
                 self._standings.clear()
             self._epoch, self._groups_generation = epoch, groups_generation
             self._generation = self._barrier.generation("identity")
-        kept = self._standings.get(entity_id)
-        if kept is not None and kept.generation == self._generation:
-            return kept.standing
+        cached = self._standings.get(entity_id)
+        if cached is not None and cached.generation == self._generation:
+            return cached.standing
         entity = self.get_entity(entity_id)
         joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
-        if kept is None or kept.entity is not entity or kept.joined != joined:
-            kept = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
-            self._standings[entity_id] = kept
+        if cached is None or cached.entity is not entity or cached.joined != joined:
+            cached = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
+            self._standings[entity_id] = cached
             if len(self._standings) > ENTITY_CACHE_SIZE:
                 self._standings.popitem(last=False)
-        kept.generation = self._generation
-        return kept.standing
+        cached.generation = self._generation
+        return cached.standing
 
     def _resolve_entity(self, entity: Entity) -> ResolvedEntity:
-        mine = self.list_groups(entity.id)
-        policies = sorted({*entity.policies, *(name for group in mine for name in group.policies or ())})
+        entity_groups = self.list_groups(entity.id)
+        policies = sorted({*entity.policies, *(name for group in entity_groups for name in group.policies or ())})
         context = IdentityContext(
             id=entity.id,
             name=entity.name,
@@ -333,7 +333,9 @@ class IdentityStore:
                 )
                 for alias in entity.aliases
             ),
-            groups=tuple(GroupContext(id=group.id, name=group.name, metadata=group.metadata or {}) for group in mine),
+            groups=tuple(
+                GroupContext(id=group.id, name=group.name, metadata=group.metadata or {}) for group in entity_groups
+            ),
         )
         return ResolvedEntity(not entity.disabled, tuple(policies), context)
 

@@ -58,7 +58,7 @@ class RateLimits:
             else:
                 self._plain.setdefault(rule.path, rule)
         self._globs.sort(key=lambda rule: len(rule.path), reverse=True)
-        self._of_roles = {role: RateLimits(found) for role, found in by_role.items()}
+        self._of_roles = {role: RateLimits(role_rules) for role, role_rules in by_role.items()}
 
     @property
     def has_roles(self) -> bool:
@@ -67,16 +67,18 @@ class RateLimits:
 
     def find_most_specific(self, path: str, role: str = "") -> RateLimit | None:
         """Return the most specific matching quota. For a login, a quota for its role takes precedence."""
-        mine = self._of_roles.get(role)
-        if mine is not None and (rule := mine.find_most_specific(path)) is not None:
+        role_limits = self._of_roles.get(role)
+        if role_limits is not None and (rule := role_limits.find_most_specific(path)) is not None:
             return rule
-        found = [self._plain.get(path), next((rule for rule in self._globs if rule.rank_match(path) > 0), None)]
+        candidates = [self._plain.get(path), next((rule for rule in self._globs if rule.rank_match(path) > 0), None)]
         at = path.rfind("/")
         while at >= 0:
-            found.append(self._plain.get(path[: at + 1]))
+            candidates.append(self._plain.get(path[: at + 1]))
             at = path.rfind("/", 0, at)
-        found.append(self._plain.get(""))
-        return max((rule for rule in found if rule is not None), key=lambda rule: rule.rank_match(path), default=None)
+        candidates.append(self._plain.get(""))
+        return max(
+            (rule for rule in candidates if rule is not None), key=lambda rule: rule.rank_match(path), default=None
+        )
 
 
 class RateLimitDecision(msgspec.Struct, frozen=True):
@@ -103,8 +105,8 @@ class RateLimitBuckets:
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
         owner = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
         at = owner % CLIENTS_MAX * _WINDOW.size
-        found, started, used, blocked_until = _WINDOW.unpack_from(self._table, at)
-        if found != owner:
+        stored_key, started, used, blocked_until = _WINDOW.unpack_from(self._table, at)
+        if stored_key != owner:
             started, used, blocked_until = now, 0.0, 0.0
         if now >= started + rule.interval or now < started:
             started, used = now, 0.0

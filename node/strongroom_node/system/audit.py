@@ -52,16 +52,16 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     path, text = _parse_device_path(request), request.get("input", "")
     if not text:
         raise BadRequest('the "input" parameter is empty')
-    found = engine.parts.audit.hash_for_device(path, text)
-    if found is None:
+    digest = engine.parts.audit.hash_for_device(path, text)
+    if digest is None:
         raise BadRequest(f'unknown audit backend "{path}"')
-    return Response(data={"hash": found}, flat=True)
+    return Response(data={"hash": digest}, flat=True)
 
 
 async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the audit hash chains with their latest anchors."""
-    known = engine.core.auditing.anchors.list_chains()
-    return listing(list(known), {chain: _describe_anchor(anchor) for chain, anchor in known.items()})
+    chains = engine.core.auditing.anchors.list_chains()
+    return listing(list(chains), {chain: _describe_anchor(anchor) for chain, anchor in chains.items()})
 
 
 async def read_chain(engine: "SystemEngine", request: Request) -> Response | None:

@@ -64,10 +64,10 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
-        answer = await endpoints.handle_ceremony_request(
+        response = await endpoints.handle_ceremony_request(
             engine.core.keeper, method, endpoint, body, is_entitled=await _is_authorized(engine, request)
         )
-        return None if answer is None else Response(data=answer, flat=True)
+        return None if response is None else Response(data=response, flat=True)
 
     return ask
 

@@ -17,13 +17,13 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
     cluster = require_raft_cluster(engine)
     authorities = cluster.authority.all
-    newest = authorities[-1].name
-    shown = [
+    latest = authorities[-1].name
+    descriptions = [
         {"name": each.name, "made": format_micros(micros(each.made)), "signs": each is find_signing_ca(authorities)}
         for each in authorities
     ]
-    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).shows != newest]
-    return Response(data={"authorities": shown, "waiting_for": waiting})
+    waiting = [name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).shows != latest]
+    return Response(data={"authorities": descriptions, "waiting_for": waiting})
 
 
 async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:

@@ -97,10 +97,10 @@ async def list_audited_headers(engine: "SystemEngine", _request: Request) -> Res
 async def read_audited_header(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings of an audited request header."""
     name = request.get("header")
-    found: Any = engine.parts.settings.read("audited-headers").get(name.lower())
-    if found is None:
+    setting: Any = engine.parts.settings.read("audited-headers").get(name.lower())
+    if setting is None:
         raise BadRequest("Could not find header in config")
-    return Response(data={name: found}, flat=True)
+    return Response(data={name: setting}, flat=True)
 
 
 async def write_audited_header(engine: "SystemEngine", request: Request) -> None:

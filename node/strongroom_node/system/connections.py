@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state of each external system, and the numbers of requests and leases that wait for it."""
-    found = engine.parts.connections.list_configured(engine.parts.router)
-    return Response(data={"connections": [await _describe_connection(engine, each) for each in found]})
+    configured = engine.parts.connections.list_configured(engine.parts.router)
+    return Response(data={"connections": [await _describe_connection(engine, each) for each in configured]})
 
 
-async def _describe_connection(engine: "SystemEngine", found: ConfiguredSystem) -> dict[str, Any]:
-    system, key = found.system, build_system_key(found.mount.accessor, found.name)
+async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSystem) -> dict[str, Any]:
+    system, key = configured.system, build_system_key(configured.mount.accessor, configured.name)
     return {
-        "mount": found.mount.path,
-        "connection": found.name,
+        "mount": configured.mount.path,
+        "connection": configured.name,
         "state": system.state,
         "since": format_timestamp(system.since),
         "error": system.error,

@@ -35,15 +35,19 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
         if acl is None:
             if not public:
                 continue
-            shown: dict[str, Any] = {"type": mount.type, "description": mount.description, "options": mount.options}
+            description: dict[str, Any] = {
+                "type": mount.type,
+                "description": mount.description,
+                "options": mount.options,
+            }
         elif public or acl.has_mount_access(path):
-            shown = describe_mount(mount)
+            description = describe_mount(mount)
         else:
             continue
         if mount.is_auth:
-            auth[path.removeprefix("auth/")] = shown
+            auth[path.removeprefix("auth/")] = description
         else:
-            secret[path] = shown
+            secret[path] = description
     return Response(data={"auth": auth, "secret": secret})
 
 
@@ -51,14 +55,14 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     """Return the mount that contains a path. CLIs call this as a preflight check before accessing a KV path."""
     parts = engine.parts
     path: str = request.get("path")
-    wanted = path if path.endswith("/") else path + "/"
+    prefix = path if path.endswith("/") else path + "/"
     if request.auth is None:
         raise PermissionDenied
-    route = parts.router.find(wanted)
+    route = parts.router.find(prefix)
     acl = await parts.rights.load_acl(request.auth, request.identity_policies)
-    if route is None or not _is_mount_visible(acl, route.mount, wanted):
+    if route is None or not _is_mount_visible(acl, route.mount, prefix):
         raise PermissionDenied(
-            f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{wanted}"'
+            f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
         )
     return Response(data={**describe_mount(route.mount), "path": route.mount.path})
 
@@ -94,14 +98,17 @@ async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
     visible_paths, selected = await list_visible_mounts(engine.parts, request), request.get("mount", "").strip("/")
-    wanted = generic, tuple(path for path in visible_paths if not selected or path == f"{selected}/")
-    known = engine.documents.pop(wanted, None)
-    if known is None or known[0] != generation:
-        known = generation, msgspec.json.encode(build_document(engine.parts, wanted[1], generic_mount_paths=generic))
-    engine.documents[wanted] = known
+    cache_key = generic, tuple(path for path in visible_paths if not selected or path == f"{selected}/")
+    cached = engine.documents.pop(cache_key, None)
+    if cached is None or cached[0] != generation:
+        cached = (
+            generation,
+            msgspec.json.encode(build_document(engine.parts, cache_key[1], generic_mount_paths=generic)),
+        )
+    engine.documents[cache_key] = cached
     if len(engine.documents) > DOCUMENTS_MAX:
         del engine.documents[next(iter(engine.documents))]
-    return Response(raw=EncodedResponse(200, known[1]))
+    return Response(raw=EncodedResponse(200, cached[1]))
 
 
 PATHS = (

@@ -115,10 +115,10 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
         return None
     limit = _parse_limit(request)
     found = engine.parts.leases.list_irrevocable(-1 if limit is None else limit + 1)
-    shown = found if limit is None else found[:limit]
+    listed = found if limit is None else found[:limit]
     total = sum(engine.parts.leases.count_irrevocable().values())
-    leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in shown]
-    warnings = [TRUNCATED_WARNING] if len(shown) < len(found) else []
+    leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in listed]
+    warnings = [TRUNCATED_WARNING] if len(listed) < len(found) else []
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
 
 

@@ -13,14 +13,16 @@ if TYPE_CHECKING:
 
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users by mount accessor."""
-    wanted = request.get("mount_accessor", "")
+    accessor_filter = request.get("mount_accessor", "")
     by_mount = engine.parts.lockout.list_locked(engine.parts.now())
     accessors = [
         {"mount_accessor": accessor, "counts": len(aliases), "alias_identifiers": sorted(aliases)}
         for accessor, aliases in sorted(by_mount.items())
-        if not wanted or accessor == wanted
+        if not accessor_filter or accessor == accessor_filter
     ]
-    total = sum(len(aliases) for accessor, aliases in by_mount.items() if not wanted or accessor == wanted)
+    total = sum(
+        len(aliases) for accessor, aliases in by_mount.items() if not accessor_filter or accessor == accessor_filter
+    )
     namespace = {"namespace_id": "root", "namespace_path": "", "counts": total, "mount_accessors": accessors}
     return Response(data={"by_namespace": [namespace], "total": total})
 

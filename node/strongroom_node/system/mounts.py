@@ -134,8 +134,8 @@ def _normalize_remount_path(path: str) -> str:
 
 async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the status of a mount migration."""
-    found = engine.core.moves.get_move_status(request.get("migration_id"))
-    return None if found is None else Response(data=found)
+    status = engine.core.moves.get_move_status(request.get("migration_id"))
+    return None if status is None else Response(data=status)
 
 
 PATHS = (

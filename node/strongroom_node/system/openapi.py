@@ -91,9 +91,9 @@ class _DocumentBuilder:
         self.bodies: dict[str, Any] = {}
         self._names: set[str] = set()
 
-    def reserve_operation_id(self, wanted: str, ours: str) -> str:
+    def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
         """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
-        name = ours if not wanted or wanted in self._names else wanted
+        name = generated_id if not preferred_id or preferred_id in self._names else preferred_id
         self._names.add(name)
         return name
 
@@ -201,15 +201,15 @@ def _describe_operation(
     written: _DocumentBuilder, mount: Mount, path: Path, operation: Operation, verb: str
 ) -> dict[str, Any]:
     fields, captures = path.all_fields, path.captures
-    ours = _build_operation_id(mount, path, operation)
-    name = written.reserve_operation_id(get_operation_id(mount, path.pattern, verb), ours)
+    generated_id = _build_operation_id(mount, path, operation)
+    name = written.reserve_operation_id(get_operation_id(mount, path.pattern, verb), generated_id)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
     # A read or delete that shares its handler with the update takes the same fields from the query.
     takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
     query = {name: field for name, field in fields.items() if name not in captures and (field.query or takes_all)}
-    found: dict[str, Any] = {
+    description: dict[str, Any] = {
         "operationId": name,
-        "x-strongroom-id": ours,
+        "x-strongroom-id": generated_id,
         "summary": path.help,
         "tags": ["auth" if mount.is_auth else "system" if mount.path == "sys/" else "secrets"],
         "parameters": [_describe_parameter(name, field, "query") for name, field in query.items()],
@@ -218,19 +218,19 @@ def _describe_operation(
     if path.answer and operation is (Operation.UPDATE if path.read is None else Operation.READ):
         answer_name = written.add_body_schema(name, "Response", {n: _build_schema(f) for n, f in path.answer.items()})
         content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{answer_name}"}}}
-        found["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
+        description["responses"]["200"] = {"description": "The `data` of the response.", "content": content}
     if path.unauthenticated:
-        found["security"] = []
+        description["security"] = []
     if operation is Operation.LIST:
-        found["parameters"].append(_describe_list_parameter(required=True))
+        description["parameters"].append(_describe_list_parameter(required=True))
     if operation in {Operation.UPDATE, Operation.PATCH}:
         required = [name for name, field in body.items() if field.required]
         body_name = written.add_body_schema(name, "Request", {n: _build_schema(f) for n, f in body.items()}, required)
         kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
         content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
         content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}
-        found["requestBody"] = {"content": content}
-    return found
+        description["requestBody"] = {"content": content}
+    return description
 
 
 def _build_operation_id(mount: Mount, path: Path, operation: Operation) -> str:

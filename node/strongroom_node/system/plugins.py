@@ -65,9 +65,9 @@ async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
     """Validate the request, then drop the router's cached engines so that they are recreated."""
     if not request.get("plugin") and not request.get("mounts"):
         raise BadRequest("plugin or mounts must be provided")
-    known = engine.parts.mounts.all()
+    mount_table = engine.parts.mounts.all()
     for path in request.get("mounts") or ():
-        if f"{path.strip('/')}/" not in known:
+        if f"{path.strip('/')}/" not in mount_table:
             raise BadRequest(f'cannot fetch mount entry on "{path}"')
     engine.parts.router.close_engines()
     return Response(data={"reload_id": request.id})

@@ -20,27 +20,27 @@ async def list_policies(engine: "SystemEngine", _request: Request) -> Response |
 
 async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
-    folder = request.get("name").strip("/") + "/"
-    found = engine.parts.policies.list_names()
-    return listing([name[len(folder) :] for name in found if name.startswith(folder)])
+    prefix = request.get("name").strip("/") + "/"
+    names = engine.parts.policies.list_names()
+    return listing([name[len(prefix) :] for name in names if name.startswith(prefix)])
 
 
 async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
-    found = engine.parts.policies.list_names()
-    return Response(data={"keys": found, "policies": found}, flat=True)
+    names = engine.parts.policies.list_names()
+    return Response(data={"keys": names, "policies": names}, flat=True)
 
 
 async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy."""
-    found = engine.parts.policies.read(request.get("name"))
-    return None if found is None else Response(data={"name": found.name, "policy": found.text})
+    policy = engine.parts.policies.read(request.get("name"))
+    return None if policy is None else Response(data={"name": policy.name, "policy": policy.text})
 
 
 async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
-    found = engine.parts.policies.read(request.get("name"))
-    return None if found is None else Response(data={"name": found.name, "rules": found.text}, flat=True)
+    policy = engine.parts.policies.read(request.get("name"))
+    return None if policy is None else Response(data={"name": policy.name, "rules": policy.text}, flat=True)
 
 
 async def write_policy(engine: "SystemEngine", request: Request) -> Response | None:

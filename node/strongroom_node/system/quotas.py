@@ -63,11 +63,11 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
     )
-    known = engine.parts.quotas.get_rules()
-    for other in known.values():
+    existing = engine.parts.quotas.get_rules()
+    for other in existing.values():
         if other.name != rule.name and (other.path, other.role) == (rule.path, rule.role):
             raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
-    if rule.name not in known and len(known) >= QUOTAS_MAX:
+    if rule.name not in existing and len(existing) >= QUOTAS_MAX:
         raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
     await engine.parts.quotas.put(rule)
 
@@ -83,8 +83,8 @@ def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
         return ""
     route = engine.parts.router.find(path)
     if route is None:
-        shown = path if path.endswith(("/", "*")) else path + "/"
-        raise BadRequest(f'invalid mount path "{shown}"')
+        normalized = path if path.endswith(("/", "*")) else path + "/"
+        raise BadRequest(f'invalid mount path "{normalized}"')
     return route.mount.path if path.strip("/") + "/" == route.mount.path else route.canonicalize_path(path)
 
 

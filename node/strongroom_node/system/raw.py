@@ -33,7 +33,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
     if not engine.parts.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
-    if any(path.startswith(kept) or f"{path}/" == kept for kept in PROTECTED):
+    if any(path.startswith(protected) or f"{path}/" == protected for protected in PROTECTED):
         raise BadRequest(f'cannot access "{path}"')
     return path
 
@@ -79,8 +79,8 @@ async def delete_entry(engine: "SystemEngine", request: Request) -> None:
 async def list_keys(engine: "SystemEngine", request: Request) -> Response | None:
     """List the keys below a prefix."""
     path = _require_accessible_path(engine, request)
-    folder = path if not path or path.endswith("/") else path + "/"
-    return listing(engine.parts.barrier.whole.list_page(folder, request.get("after", ""), 1000))
+    prefix = path if not path or path.endswith("/") else path + "/"
+    return listing(engine.parts.barrier.whole.list_page(prefix, request.get("after", ""), 1000))
 
 
 _QUERY = {

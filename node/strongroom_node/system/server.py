@@ -39,10 +39,10 @@ async def read_logger(engine: "SystemEngine", request: Request) -> Response | No
 
 async def set_log_level(engine: "SystemEngine", request: Request) -> None:
     """Change the level of all loggers, or of one."""
-    given = str(request.get("level", ""))
-    level = parse_level(given)
+    level_name = str(request.get("level", ""))
+    level = parse_level(level_name)
     if level is None:
-        raise BadRequest(f'invalid level provided: "{given[:32]}"; one of {", ".join(LEVELS)}')
+        raise BadRequest(f'invalid level provided: "{level_name[:32]}"; one of {", ".join(LEVELS)}')
     engine.core.host.set_log_level(level, request.get("name", ""))
 
 

@@ -41,27 +41,27 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     acl = engine.parts.rights.get_acl(request.auth, request.identity_policies)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     warnings: list[str] = []
     number, readable, last = 0, 0, ""
     async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
         number += 1
         if number % SETTINGS_PER_SLICE == 0:
             await asyncio.sleep(0)
-        whole = route.mount.path + _fill_pattern(path, name)
-        if not _is_read_allowed(router, acl, path, whole):
+        full_path = route.mount.path + _fill_pattern(path, name)
+        if not _is_read_allowed(router, acl, path, full_path):
             continue
         if readable == limit:
-            return Response(data={"settings": found, "after": last}, warnings=warnings)
-        readable, last = readable + 1, whole
+            return Response(data={"settings": settings, "after": last}, warnings=warnings)
+        readable, last = readable + 1, full_path
         try:
-            shown = await _read_setting(route, path, name, request)
+            values = await _read_setting(route, path, name, request)
         except (FrameInvalid, msgspec.DecodeError):
             warnings.append(f"{last} is omitted: its record is corrupt")
             continue
-        if shown is not None:
-            found[last] = shown
-    return Response(data={"settings": found}, warnings=warnings)
+        if values is not None:
+            settings[last] = values
+    return Response(data={"settings": settings}, warnings=warnings)
 
 
 async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
@@ -77,24 +77,26 @@ async def _iter_settings(router: Router, after: SettingPosition | None) -> Async
                     yield route, path, name
 
 
-def _locate_setting(router: Router, whole: str) -> SettingPosition:
+def _locate_setting(router: Router, full_path: str) -> SettingPosition:
     """Convert a setting's path to its position, even if the setting no longer exists. Raises BadRequest."""
-    route = router.find(whole)
-    found = None if route is None else route.match(whole[len(route.mount.path) :], Operation.READ)
-    if route is None or found is None or not found[0].setting:
+    route = router.find(full_path)
+    matched = None if route is None else route.match(full_path[len(route.mount.path) :], Operation.READ)
+    if route is None or matched is None or not matched[0].setting:
         raise BadRequest("after must be the path of a setting")
-    return SettingPosition(route.mount.path, route.table.paths.index(found[0]), next(iter(found[1].values()), ""))
+    return SettingPosition(route.mount.path, route.table.paths.index(matched[0]), next(iter(matched[1].values()), ""))
 
 
 async def _list_setting_names(route: Route, path: Path) -> list[str]:
     """Return the sorted names of the settings at a path, or one empty name if the path has no parameter."""
     if not path.captures:
         return [""]
-    found = route.match(path.pattern.rpartition("/")[0], Operation.LIST)
-    if found is None or found[0].list is None:
+    matched = route.match(path.pattern.rpartition("/")[0], Operation.LIST)
+    if matched is None or matched[0].list is None:
         return []
-    answer = await found[0].list(route.engine, Request(Operation.LIST, "", declaration=found[0], fields=found[1]))
-    names = [] if answer is None or answer.data is None else answer.data.get("keys", [])
+    response = await matched[0].list(
+        route.engine, Request(Operation.LIST, "", declaration=matched[0], fields=matched[1])
+    )
+    names = [] if response is None or response.data is None else response.data.get("keys", [])
     return sorted(name for name in names if not name.endswith("/"))
 
 
@@ -102,11 +104,11 @@ def _fill_pattern(path: Path, name: str) -> str:
     return path.pattern.rpartition("{")[0] + name if name else path.pattern
 
 
-def _is_read_allowed(router: Router, acl: ACL, path: Path, whole: str) -> bool:
-    spelling = router.find_spelling(whole)
+def _is_read_allowed(router: Router, acl: ACL, path: Path, full_path: str) -> bool:
+    spelling = router.find_spelling(full_path)
     if spelling is not None:
-        acl, whole = acl.with_spelling(spelling), spelling.one(whole)
-    decision = acl.check(Operation.READ, whole, {})
+        acl, full_path = acl.with_spelling(spelling), spelling.one(full_path)
+    decision = acl.check(Operation.READ, full_path, {})
     return decision.allowed and (decision.sudo or not path.sudo)
 
 
@@ -123,13 +125,13 @@ async def _read_setting(route: Route, path: Path, name: str, asking: Request) ->
         auth=asking.auth,
     )
     try:
-        answer = None if path.read is None else await path.read(route.engine, request)
+        response = None if path.read is None else await path.read(route.engine, request)
     except RequestError:
         return None
-    if answer is None or answer.data is None:
+    if response is None or response.data is None:
         return None
     return {
-        field: value for field, value in answer.data.items() if field in path.answer and not path.answer[field].secret
+        field: value for field, value in response.data.items() if field in path.answer and not path.answer[field].secret
     }
 
 

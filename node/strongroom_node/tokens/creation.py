@@ -69,24 +69,24 @@ class TokenDraft(msgspec.Struct, frozen=True):
 
 def parse_token_request(request: Request) -> TokenRequest:
     """Parse a token creation request. Raise BadRequest for invalid values."""
-    given = request.fields
-    uses = given.get("num_uses", 0)
+    provided = request.fields
+    uses = provided.get("num_uses", 0)
     if uses < 0:
         raise BadRequest("number of uses cannot be negative")
     return TokenRequest(
-        id=given.get("id", ""),
-        policies=tuple(given.get("policies", ())),
-        meta=given.get("meta", {}),
-        display_name=given.get("display_name", ""),
-        type=given.get("type", ""),
-        ttl=_parse_duration_field(request, "ttl") if given.get("ttl") else _parse_duration_field(request, "lease"),
+        id=provided.get("id", ""),
+        policies=tuple(provided.get("policies", ())),
+        meta=provided.get("meta", {}),
+        display_name=provided.get("display_name", ""),
+        type=provided.get("type", ""),
+        ttl=_parse_duration_field(request, "ttl") if provided.get("ttl") else _parse_duration_field(request, "lease"),
         explicit_max_ttl=_parse_duration_field(request, "explicit_max_ttl"),
         period=_parse_duration_field(request, "period"),
         num_uses=uses,
-        renewable=given.get("renewable", True),
-        no_parent=given.get("no_parent", False),
-        no_default_policy=given.get("no_default_policy", False),
-        entity_alias=given.get("entity_alias", ""),
+        renewable=provided.get("renewable", True),
+        no_parent=provided.get("no_parent", False),
+        no_default_policy=provided.get("no_default_policy", False),
+        entity_alias=provided.get("entity_alias", ""),
     )
 
 
@@ -145,48 +145,48 @@ def draft_token(wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, 
 
 
 def _apply_lifetime(
-    entry: TokenEntry, wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
+    entry: TokenEntry, requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, around: CreationContext
 ) -> TokenDraft:
-    explicit_max, period, warnings = _apply_role_limits(wish, role)
-    ttl, is_root = wish.ttl, ROOT in entry.policies
-    ends = 0.0
+    explicit_max, period, warnings = _apply_role_limits(requested, role)
+    ttl, is_root = requested.ttl, ROOT in entry.policies
+    expire_time = 0.0
     if period > 0 or ttl > 0 or not is_root:
         granted = compute_ttl(
             RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max), around.limits, around.now, around.now
         )
-        ttl, ends = granted.ttl, granted.expire_time
+        ttl, expire_time = granted.ttl, granted.expire_time
         warnings += granted.warnings
     elif explicit_max > 0:
-        ttl, ends = explicit_max, around.now + explicit_max
+        ttl, expire_time = explicit_max, around.now + explicit_max
     if ttl:
-        return TokenDraft(replace(entry, creation_ttl=ttl, expire_time=ends), warnings)
+        return TokenDraft(replace(entry, creation_ttl=ttl, expire_time=expire_time), warnings)
     if parent.creation_ttl:
         raise BadRequest("expiring root tokens cannot create non-expiring root tokens")
     # A non-expiring root token is not renewable and has no bound CIDRs: it is the access of last resort.
     return TokenDraft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 
-def _apply_role_limits(wish: TokenRequest, role: TokenRole | None) -> tuple[float, float, list[str]]:
+def _apply_role_limits(requested: TokenRequest, role: TokenRole | None) -> tuple[float, float, list[str]]:
     """Return the explicit max TTL and period as limited by the role, with warnings if request and role both set one."""
     if role is None:
-        return wish.explicit_max_ttl, wish.period, []
+        return requested.explicit_max_ttl, requested.period, []
     warnings = []
-    explicit_max = min_positive(wish.explicit_max_ttl, role.token_explicit_max_ttl)
-    if wish.explicit_max_ttl and role.token_explicit_max_ttl:
+    explicit_max = min_positive(requested.explicit_max_ttl, role.token_explicit_max_ttl)
+    if requested.explicit_max_ttl and role.token_explicit_max_ttl:
         warnings.append(
             "Explicit max TTL specified both during creation call and in role; "
             f"using the lesser value of {int(explicit_max)} seconds"
         )
-    period = min_positive(wish.period, role.token_period)
-    if wish.period and role.token_period:
+    period = min_positive(requested.period, role.token_period)
+    if requested.period and role.token_period:
         warnings.append(
             f"Period specified both during creation call and in role; using the lesser value of {int(period)} seconds"
         )
     return explicit_max, period, warnings
 
 
-def _resolve_token_type(wish: TokenRequest, role: TokenRole | None) -> str:
-    kind = wish.type
+def _resolve_token_type(requested: TokenRequest, role: TokenRole | None) -> str:
+    kind = requested.type
     if role is not None:
         if role.token_type in {"service", "batch"}:
             kind = role.token_type
@@ -197,9 +197,9 @@ def _resolve_token_type(wish: TokenRequest, role: TokenRole | None) -> str:
     if kind != "batch":
         return "service"
     for name, value in (
-        ("explicit_max_ttl", wish.explicit_max_ttl),
-        ("num_uses", wish.num_uses),
-        ("period", wish.period),
+        ("explicit_max_ttl", requested.explicit_max_ttl),
+        ("num_uses", requested.num_uses),
+        ("period", requested.period),
     ):
         if value:
             raise BadRequest(f'batch tokens cannot have "{name}" set')
@@ -223,50 +223,52 @@ def _validate_custom_id(token: str, *, is_sudo: bool) -> None:
 
 
 def _resolve_policies(
-    wish: TokenRequest, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool
+    requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool
 ) -> tuple[str, ...]:
     if role is not None and role.restricts_policies:
-        found = _resolve_role_policies(wish, parent, role)
-    elif not wish.policies:
-        found = sanitize_policies(parent.policies, add_default=False)
+        policies = _resolve_role_policies(requested, parent, role)
+    elif not requested.policies:
+        policies = sanitize_policies(parent.policies, add_default=False)
     elif is_sudo:
-        found = sanitize_policies(wish.policies, add_default=not wish.no_default_policy)
+        policies = sanitize_policies(requested.policies, add_default=not requested.no_default_policy)
     else:
         # `default` grants nothing sensitive, but a child inherits it only from a parent that has it.
-        theirs = sanitize_policies(parent.policies, add_default=False)
-        if not set(sanitize_policies(wish.policies, add_default=False)) <= set(theirs):
+        parent_policies = sanitize_policies(parent.policies, add_default=False)
+        if not set(sanitize_policies(requested.policies, add_default=False)) <= set(parent_policies):
             raise BadRequest("child policies must be subset of parent")
-        found = sanitize_policies(wish.policies, add_default=DEFAULT in theirs and not wish.no_default_policy)
-    is_asked_for = DEFAULT in sanitize_policies(wish.policies, add_default=False)
-    if wish.no_default_policy or (role is not None and role.token_no_default_policy and not is_asked_for):
-        found = tuple(name for name in found if name != DEFAULT)
-    return found
+        policies = sanitize_policies(
+            requested.policies, add_default=DEFAULT in parent_policies and not requested.no_default_policy
+        )
+    is_asked_for = DEFAULT in sanitize_policies(requested.policies, add_default=False)
+    if requested.no_default_policy or (role is not None and role.token_no_default_policy and not is_asked_for):
+        policies = tuple(name for name in policies if name != DEFAULT)
+    return policies
 
 
-def _resolve_role_policies(wish: TokenRequest, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
+def _resolve_role_policies(requested: TokenRequest, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
     add_default = (
-        not wish.no_default_policy
+        not requested.no_default_policy
         and not role.token_no_default_policy
         and DEFAULT not in role.disallowed_policies
         and not matches_any(DEFAULT, role.disallowed_policies_glob)
     )
-    found = sanitize_policies(wish.policies, add_default=add_default) if wish.policies else ()
+    policies = sanitize_policies(requested.policies, add_default=add_default) if requested.policies else ()
     if role.allowed_policies or role.allowed_policies_glob:
         allowed = sanitize_policies(role.allowed_policies, add_default=add_default)
         globs = deduplicate_names(role.allowed_policies_glob)
-        for name in found:
+        for name in policies:
             if name not in allowed and not matches_any(name, globs):
                 raise BadRequest(
-                    f"token policies ({_format_quoted_list(found)}) must be subset of the role's allowed policies "
+                    f"token policies ({_format_quoted_list(policies)}) must be subset of the role's allowed policies "
                     f"({_format_quoted_list(allowed)}) or glob policies ({_format_quoted_list(globs)})"
                 )
-        found = found or allowed
+        policies = policies or allowed
     else:
-        found = found or sanitize_policies(parent.policies, add_default=add_default)
-    for name in found:
+        policies = policies or sanitize_policies(parent.policies, add_default=add_default)
+    for name in policies:
         if name in role.disallowed_policies or matches_any(name, role.disallowed_policies_glob):
             raise BadRequest(f'token policy "{name}" is disallowed by this role')
-    return found
+    return policies
 
 
 def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str) -> None:
@@ -282,10 +284,10 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, kind: str
         raise BadRequest("batch tokens cannot be root tokens")
 
 
-def _is_orphan(wish: TokenRequest, role: TokenRole | None, around: CreationContext) -> bool:
+def _is_orphan(requested: TokenRequest, role: TokenRole | None, around: CreationContext) -> bool:
     if role is not None:
         return role.orphan
-    if wish.no_parent:
+    if requested.no_parent:
         if not around.is_sudo:
             raise BadRequest("root or sudo privileges required to create orphan token")
         return True
@@ -299,8 +301,8 @@ def _resolve_bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orpha
     return () if is_orphan else parent.bound_cidrs
 
 
-def _resolve_num_uses(wish: TokenRequest, role: TokenRole | None) -> int:
-    return wish.num_uses if role is None else int(min_positive(wish.num_uses, role.token_num_uses))
+def _resolve_num_uses(requested: TokenRequest, role: TokenRole | None) -> int:
+    return requested.num_uses if role is None else int(min_positive(requested.num_uses, role.token_num_uses))
 
 
 def _sanitize_display_name(name: str) -> str:

@@ -55,18 +55,18 @@ async def _create_token(
 ) -> Response:
     support = engine.support
     parent = creation.require_parent(request.auth)
-    wish = creation.parse_token_request(request)
-    alias = creation.require_alias(wish, role)
+    requested = creation.parse_token_request(request)
+    alias = creation.require_alias(requested, role)
     around = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
-        is_sudo=wish.needs_sudo and support.is_sudo(request),
+        is_sudo=requested.needs_sudo and support.is_sudo(request),
         limits=support.get_ttl_limits(request.path),
         now=engine.store.now(),
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
-    draft = creation.draft_token(wish, parent, role, around)
-    token, entry = await engine.store.create(draft.entry, token=wish.id)
+    draft = creation.draft_token(requested, parent, role, around)
+    token, entry = await engine.store.create(draft.entry, token=requested.id)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *missing])
@@ -119,15 +119,15 @@ async def list_accessors(engine: TokenEngine, request: Request) -> Response | No
     """List all accessors, or one page of them. A page starts after the last accessor of the previous page."""
     last, limit = request.page
     after = engine.store.get_accessor_cursor(last)
-    found: list[str] = []
-    while limit < 0 or len(found) < limit:
-        wanted = ACCESSORS_PAGE_SIZE if limit < 0 else min(limit - len(found), ACCESSORS_PAGE_SIZE)
-        page, after = engine.store.list_accessors(after, wanted)
-        found += page
+    accessors: list[str] = []
+    while limit < 0 or len(accessors) < limit:
+        page_size = ACCESSORS_PAGE_SIZE if limit < 0 else min(limit - len(accessors), ACCESSORS_PAGE_SIZE)
+        page, after = engine.store.list_accessors(after, page_size)
+        accessors += page
         if not after:
             break
         await asyncio.sleep(0)
-    return listing(found)
+    return listing(accessors)
 
 
 # --- renewing
@@ -163,13 +163,13 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
     limits = engine.support.get_ttl_limits(entry.path)
 
     def decide(stored: TokenEntry) -> GrantedTTL:
-        wish = msgspec.structs.replace(
+        requested = msgspec.structs.replace(
             wished,
             increment=increment,
             max_ttl=min_positive(stored.max_ttl, wished.max_ttl),
             explicit_max_ttl=min_positive(stored.explicit_max_ttl, wished.explicit_max_ttl),
         )
-        return compute_ttl(wish, limits, stored.creation_time, engine.store.now())
+        return compute_ttl(requested, limits, stored.creation_time, engine.store.now())
 
     renewed, granted = await engine.store.renew(entry, decide)
     identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()

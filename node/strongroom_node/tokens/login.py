@@ -24,21 +24,21 @@ class LoginContext(msgspec.Struct, frozen=True):
 
 
 def draft_login_token(
-    login: Login, entity_id: str, identity_policies: tuple[str, ...], place: LoginContext, now: float
+    login: Login, entity_id: str, identity_policies: tuple[str, ...], context: LoginContext, now: float
 ) -> TokenDraft:
     """Determine the properties of a login's token. Raise BadRequest for policies that a login may not grant."""
     wished = login.token
     policies = sanitize_policies(wished.policies, add_default=not wished.no_default_policy)
     _require_assignable(sanitize_policies([*policies, *identity_policies], add_default=False))
-    wish = RequestedTTL(
+    requested = RequestedTTL(
         ttl=wished.ttl, period=wished.period, max_ttl=wished.max_ttl, explicit_max_ttl=wished.explicit_max_ttl
     )
-    granted = compute_ttl(wish, place.limits, now, now)
-    kind, warnings = _resolve_token_type(wished, place.token_type), list(granted.warnings)
+    granted = compute_ttl(requested, context.limits, now, now)
+    kind, warnings = _resolve_token_type(wished, context.token_type), list(granted.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
-        path=place.path,
+        path=context.path,
         meta=login.metadata,
         display_name=login.display_name,
         creation_time=now,

@@ -14,12 +14,12 @@ def sanitize_policies(names: Iterable[str], *, add_default: bool) -> tuple[str, 
 
     `root` replaces all other policies. Otherwise `default` is added if `add_default` is set.
     """
-    found = {name.strip().lower() for name in names} - {""}
-    if ROOT in found:
+    normalized = {name.strip().lower() for name in names} - {""}
+    if ROOT in normalized:
         return (ROOT,)
     if add_default:
-        found.add(DEFAULT)
-    return tuple(sorted(found))
+        normalized.add(DEFAULT)
+    return tuple(sorted(normalized))
 
 
 def deduplicate_names(names: Iterable[str]) -> tuple[str, ...]:

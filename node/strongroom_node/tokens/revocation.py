@@ -156,14 +156,14 @@ class TokenTree:
             after = names[-1]
         return removed
 
-    async def _tidy_index(self, folder: str, is_lost: Callable[[Transaction, str], bool]) -> int:
+    async def _tidy_index(self, prefix: str, is_lost: Callable[[Transaction, str], bool]) -> int:
         removed, after = 0, ""
-        while keys := self._view.walk(folder, after=after, limit=STEPS_MAX):
+        while keys := self._view.walk(prefix, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
                     with suppress(*DECODE_ERRORS):  # an unreadable token still exists
                         if is_lost(tx, key):
-                            tx.delete(f"{folder}/{key}")
+                            tx.delete(f"{prefix}/{key}")
                             removed += 1
             await tx.commit()
             await asyncio.sleep(0)  # yield explicitly, because an empty commit does not

@@ -18,8 +18,8 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     maximum = engine.support.get_ttl_limits("auth/token/").max
 
     def changed(before: TokenRole | None, request: Request) -> TokenRole:
-        role, found = update_role(before or TokenRole(name=name), request, maximum)
-        warnings.extend(found)
+        role, role_warnings = update_role(before or TokenRole(name=name), request, maximum)
+        warnings.extend(role_warnings)
         return role
 
     await ROLES.change(engine, request, changed)

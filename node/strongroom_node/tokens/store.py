@@ -103,9 +103,9 @@ class TokenStore:
         if not accessor or len(accessor) > ids.TOKEN_CHARACTERS_MAX or not (self._salt or self._reload_salt()):
             return None
         for _ in range(2):
-            found = self._view.get_checked("accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor)
-            if found is not None:
-                return self.lookup_key(found.key)
+            indexed = self._view.get_checked("accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor)
+            if indexed is not None:
+                return self.lookup_key(indexed.key)
             if not self._reload_salt():
                 break
         return None
@@ -121,17 +121,17 @@ class TokenStore:
         Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
-        ended = {due.token for due in self._index.list_due(ENDED_MAX, now) if due.at <= now}
+        expired = {due.token for due in self._index.list_due(ENDED_MAX, now) if due.at <= now}
         names = self._view.list_page("accessor", after=after, limit=limit)
-        found = []
+        accessors = []
         for name in names:
             packed = self._view.get("accessor/" + name)
             if packed is None:
                 continue
             entry = decode_accessor(packed)
-            if entry.key not in ended:
-                found.append(entry.accessor)
-        return found, names[-1] if len(names) == limit else ""
+            if entry.key not in expired:
+                accessors.append(entry.accessor)
+        return accessors, names[-1] if len(names) == limit else ""
 
     def get_accessor_cursor(self, accessor: str) -> str:
         """Return the list cursor that corresponds to an accessor, or "" for an empty accessor."""
@@ -162,9 +162,9 @@ class TokenStore:
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
-            made = self.create_in(tx, draft, token=token, leased=leased)
+            created = self.create_in(tx, draft, token=token, leased=leased)
         await tx.commit()
-        return made
+        return created
 
     def create_in(
         self, tx: Transaction, draft: TokenEntry, *, token: str = "", leased: bool = True
@@ -175,33 +175,35 @@ class TokenStore:
         token expires `creation_ttl` after `creation_time`. Raises BadRequest if the token already exists or its parent
         does not.
         """
-        own = tx.at(self._view)
-        self._salt = own.get_checked("salt", bytes) or b""
+        token_tx = tx.at(self._view)
+        self._salt = token_tx.get_checked("salt", bytes) or b""
         if not self._salt:
             raise Unavailable("the token store is not ready")
         is_given = bool(token)
         token = token or ids.generate_service_token()
         key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor()
-        if is_given and own.get("id/" + key) is not None:
+        if is_given and token_tx.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
-        ends = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
+        expire_time = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
         entry = replace(
             draft,
             key=key,
             accessor=accessor,
-            expire_time=ends,
+            expire_time=expire_time,
             ttl=draft.ttl or draft.creation_ttl,
             lease_id=f"{draft.path}/{key}" if leased else "",
-            due=ends,
+            due=expire_time,
         )
         if entry.parent:
-            self._require_parent(own, entry.parent)
-            own.put(f"parent/{entry.parent}/{key}", b"")
-        own.put("id/" + key, encode_entry(entry))
-        own.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
+            self._require_parent(token_tx, entry.parent)
+            token_tx.put(f"parent/{entry.parent}/{key}", b"")
+        token_tx.put("id/" + key, encode_entry(entry))
+        token_tx.put(
+            "accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key))
+        )
         if leased:
-            self._index.put_token(own, entry)
-        self._index.set_due(own, build_due_name(entry), 0.0, entry.due, key)
+            self._index.put_token(token_tx, entry)
+        self._index.set_due(token_tx, build_due_name(entry), 0.0, entry.due, key)
         return token, entry
 
     async def create_root(
@@ -221,10 +223,10 @@ class TokenStore:
         if draft.parent and self.lookup_key(draft.parent) is None:
             raise BadRequest("parent token lookup failed: no parent found")
         token = batch.encrypt_token(key, draft)
-        made = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
-        if made is None:
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
+        if entry is None:
             raise Unavailable("the batch key changed concurrently")
-        return token, made
+        return token, entry
 
     def _require_parent(self, tx: Transaction, parent: str) -> None:
         entry = tx.get_checked("id/" + parent, decode_entry)

@@ -37,27 +37,27 @@ class GrantedTTL(msgspec.Struct, frozen=True):
     warnings: list[str] = []
 
 
-def compute_ttl(wish: RequestedTTL, limits: TTLLimits, start: float, now: float) -> GrantedTTL:
+def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: float) -> GrantedTTL:
     """Compute the TTL at `now` of a token or lease issued at `start` (both Unix seconds).
 
     Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
     itself never exceeds the exact limit. Raises BadRequest if the max TTL has already been reached.
     """
-    longest = min([limits.max, *(most for most in (wish.max_ttl, wish.explicit_max_ttl) if most > 0)])
+    longest = min([limits.max, *(most for most in (requested.max_ttl, requested.explicit_max_ttl) if most > 0)])
     if longest <= 0:
         raise BadRequest("max TTL must be greater than zero")
     warnings: list[str] = []
-    if wish.period > 0:
-        ttl = wish.period
+    if requested.period > 0:
+        ttl = requested.period
         if ttl > longest:
             warnings.append(
                 f'period of "{short(ttl)}" exceeded the effective max_ttl of "{short(longest)}"; '
                 "period value is capped accordingly"
             )
             ttl = longest
-        allowed = wish.explicit_max_ttl
+        allowed = requested.explicit_max_ttl
     else:
-        ttl = wish.increment if wish.increment > 0 else wish.ttl if wish.ttl > 0 else limits.default
+        ttl = requested.increment if requested.increment > 0 else requested.ttl if requested.ttl > 0 else limits.default
         allowed = longest
     if allowed <= 0:
         return GrantedTTL(ttl, now + ttl, warnings)

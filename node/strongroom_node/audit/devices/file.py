@@ -42,12 +42,17 @@ class AllowedDirectories:
 
     def split_path(self, text: str) -> tuple[Path, tuple[str, ...]]:
         """Split a path into its allowed directory and the remaining components, file name last. Raises BadRequest."""
-        given = PurePosixPath(text)
-        if len(text) > _PATH_CHARACTERS_MAX or not text.isprintable() or not given.is_absolute() or ".." in given.parts:
+        requested = PurePosixPath(text)
+        if (
+            len(text) > _PATH_CHARACTERS_MAX
+            or not text.isprintable()
+            or not requested.is_absolute()
+            or ".." in requested.parts
+        ):
             raise BadRequest("file_path must be an absolute path without .. in it")
-        for folder in self.allowed:
-            if given.is_relative_to(folder) and given != PurePosixPath(folder):
-                return folder, given.relative_to(folder).parts
+        for directory in self.allowed:
+            if requested.is_relative_to(directory) and requested != PurePosixPath(directory):
+                return directory, requested.relative_to(directory).parts
         allowed = ", ".join(map(str, self.allowed)) or "none"
         raise BadRequest(
             f'sanity check failed; unable to open "{text}" for writing: audit files must be below one of the'
@@ -97,13 +102,13 @@ class FileSink:
         """See Sink."""
         if self._file >= 0:
             return
-        folder = open_subdirectory(self._folder, self._parts[:-1])
+        directory = open_subdirectory(self._folder, self._parts[:-1])
         try:
             # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-            file = os.open(self._parts[-1], flags, self._mode or MODE, dir_fd=folder)
+            file = os.open(self._parts[-1], flags, self._mode or MODE, dir_fd=directory)
         finally:
-            os.close(folder)
+            os.close(directory)
         try:
             self._require_audit_log(file)
             if self._mode is not None:
@@ -145,14 +150,14 @@ class FileSink:
 
     def _require_audit_log(self, file: int) -> None:
         """Raise SinkFailed unless the file is safely owned and is either empty or starts like an audit log."""
-        found = os.fstat(file)
-        is_ours = found.st_uid in {os.geteuid(), 0} and found.st_nlink == 1
-        if not stat.S_ISREG(found.st_mode) or found.st_mode & _EXECUTABLE or not is_ours:
+        stat_result = os.fstat(file)
+        is_ours = stat_result.st_uid in {os.geteuid(), 0} and stat_result.st_nlink == 1
+        if not stat.S_ISREG(stat_result.st_mode) or stat_result.st_mode & _EXECUTABLE or not is_ours:
             raise SinkFailed(
                 "file_path must be a regular, non-executable file that this user owns, with no other hard links"
             )
         beginning = self._prefix + b'{"time":"'
-        if found.st_size and os.pread(file, len(beginning), 0) != beginning:
+        if stat_result.st_size and os.pread(file, len(beginning), 0) != beginning:
             raise SinkFailed("file_path is a file that is no audit log")
 
     def _find_latest_numbers(self, file: int) -> dict[str, int]:

@@ -41,10 +41,10 @@ def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sin
 def _parse_headers(text: str) -> dict[str, str]:
     """Parse the `headers` option, a JSON object that maps each name to its values. Raises BadRequest."""
     try:
-        given = msgspec.json.decode(text or "{}", type=dict[str, list[str] | str])
+        parsed = msgspec.json.decode(text or "{}", type=dict[str, list[str] | str])
     except msgspec.DecodeError:
         raise BadRequest('option "headers" must be a JSON object of names and lists of values') from None
-    headers = {name: value if isinstance(value, str) else ", ".join(value) for name, value in given.items()}
+    headers = {name: value if isinstance(value, str) else ", ".join(value) for name, value in parsed.items()}
     if not all(part.isascii() and part.isprintable() for pair in headers.items() for part in pair):
         raise BadRequest('option "headers" contains an invalid header name or value')
     return headers

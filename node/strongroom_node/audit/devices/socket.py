@@ -158,24 +158,24 @@ def _open_socket(address: Address, kind: socket.SocketKind, timeout: float) -> s
     if isinstance(address, str):
         return _connect_to_address(socket.AF_UNIX, address, kind, timeout)
     try:
-        found = socket.getaddrinfo(*address, type=kind)
+        addresses = socket.getaddrinfo(*address, type=kind)
     except UnicodeError as error:
         raise OSError("this can be no name of a host") from error
-    for family, _, _, _, where in found[:-1]:
+    for family, _, _, _, where in addresses[:-1]:
         with suppress(OSError):
             return _connect_to_address(family, where, kind, timeout)
-    return _connect_to_address(found[-1][0], found[-1][4], kind, timeout)
+    return _connect_to_address(addresses[-1][0], addresses[-1][4], kind, timeout)
 
 
 def _connect_to_address(family: int, where: Any, kind: socket.SocketKind, timeout: float) -> socket.socket:
-    made = socket.socket(family, kind)
-    made.settimeout(timeout)
+    connection = socket.socket(family, kind)
+    connection.settimeout(timeout)
     try:
-        made.connect(where)
+        connection.connect(where)
     except OSError:
-        made.close()
+        connection.close()
         raise
-    return made
+    return connection
 
 
 def format_address(address: Address) -> str:

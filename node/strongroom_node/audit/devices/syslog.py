@@ -40,8 +40,8 @@ def create_sink(options: Mapping[str, str], _folders: AllowedDirectories) -> Sin
 
 def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:
     """Prefix a line with the syslog header: priority, local time, tag and process ID."""
-    moment = time.strftime("%b %e %H:%M:%S")
-    return f"<{priority}>{moment} {tag}[{os.getpid()}]: ".encode() + prefix + line
+    timestamp = time.strftime("%b %e %H:%M:%S")
+    return f"<{priority}>{timestamp} {tag}[{os.getpid()}]: ".encode() + prefix + line
 
 
 class SyslogSink:

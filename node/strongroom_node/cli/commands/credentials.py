@@ -35,7 +35,7 @@ class LoginCredentials(NamedTuple):
             raise LoginFailed(f"'{name}' must be specified")
         return value
 
-    def get_or_prompt(self, name: str, question: str) -> str:
+    def get_or_prompt(self, name: str, prompt: str) -> str:
         """Return a value, prompting for it without echo if it was not provided. Raises LoginFailed."""
         value = self.values.get(name, "")
         if value:
@@ -43,6 +43,6 @@ class LoginCredentials(NamedTuple):
         if self.ask is None:
             raise LoginFailed(f"'{name}' not supplied and refusing to pull from stdin")
         try:
-            return self.ask(question)
+            return self.ask(prompt)
         except NotTerminal as error:
             raise LoginFailed(f"{error}\nTo read the {name} from standard input: {name}=-") from error

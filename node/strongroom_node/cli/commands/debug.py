@@ -42,16 +42,16 @@ def _run_debug(context: Context) -> int:
     if unknown:
         raise UsageFailed(f"Invalid targets: {', '.join(unknown)}. Valid targets are: {', '.join(TARGETS)}")
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
-    folder = Path(flags.get_string("output") or f"vault-debug-{stamp}")
+    directory = Path(flags.get_string("output") or f"vault-debug-{stamp}")
     is_packed = flags.get_bool("compress")
-    packed = folder if folder.name.endswith(".tar.gz") else folder.with_name(folder.name + ".tar.gz")
-    folder = folder.with_name(folder.name.removesuffix(".tar.gz"))
+    packed = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
+    directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
     try:
-        folder.mkdir(mode=0o700, parents=True)
+        directory.mkdir(mode=0o700, parents=True)
     except FileExistsError as error:
-        raise UsageFailed(f"Error: output already exists: {folder}") from error
+        raise UsageFailed(f"Error: output already exists: {directory}") from error
     except OSError as error:
-        raise UsageFailed(f"Error: {folder}: {(error.strerror or '').lower()}") from error
+        raise UsageFailed(f"Error: {directory}: {(error.strerror or '').lower()}") from error
     duration = flags.get_int("duration") / SECOND
     intervals = {
         name: flags.get_int("metrics-interval" if name == "metrics" else "interval") / SECOND for name in POLLED_PATHS
@@ -59,23 +59,23 @@ def _run_debug(context: Context) -> int:
     client = context.create_client()
     refused: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
-        _start_thread(_follow_log, client, folder / "vault.log", flags.get_string("log-format"), refused)
-    profiling = _start_thread(_save_profiles, client, folder, duration, refused) if "pprof" in targets else None
+        _start_thread(_follow_log, client, directory / "vault.log", flags.get_string("log-format"), refused)
+    profiling = _start_thread(_save_profiles, client, directory, duration, refused) if "pprof" in targets else None
     records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
         _poll_targets(client, records, intervals, duration)
     except KeyboardInterrupt:
         context.streams.print_stderr("Interrupted: writing the data collected so far to the bundle.")
-    for name, answers in records.items():
-        (folder / f"{name.replace('-', '_')}.json").write_text(json.dumps(answers, indent=2), encoding="utf-8")
-        if answers and all("answer" not in answer for answer in answers):
-            refused[name] = _join_errors(answers[-1]["errors"])
+    for name, samples in records.items():
+        (directory / f"{name.replace('-', '_')}.json").write_text(json.dumps(samples, indent=2), encoding="utf-8")
+        if samples and all("answer" not in sample for sample in samples):
+            refused[name] = _join_errors(samples[-1]["errors"])
     if profiling is not None:
         profiling.join()
     if is_packed:
-        _pack_bundle(folder, packed)
+        _pack_bundle(directory, packed)
     _warn_missing_targets(context, {name: refused[name] for name in targets if name in refused})
-    context.streams.print_line(f"Success! Bundle written to: {packed if is_packed else folder}")
+    context.streams.print_line(f"Success! Bundle written to: {packed if is_packed else directory}")
     return OK
 
 
@@ -146,7 +146,7 @@ def _follow_log(client: SyncClient, file: Path, style: str, refused: dict[str, s
                 refused["log"] = _join_errors(error.errors)
 
 
-def _save_profiles(client: SyncClient, folder: Path, duration_seconds: float, refused: dict[str, str]) -> None:
+def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float, refused: dict[str, str]) -> None:
     """Save the server's goroutine, heap and CPU profiles."""
     seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
     for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):
@@ -155,16 +155,16 @@ def _save_profiles(client: SyncClient, folder: Path, duration_seconds: float, re
         except ClientError as error:
             content = f"{error}\n".encode()
             refused["pprof"] = _join_errors(error.errors if isinstance(error, APIError) else [str(error)])
-        (folder / f"{name}.prof").write_bytes(content)
+        (directory / f"{name}.prof").write_bytes(content)
 
 
-def _pack_bundle(folder: Path, packed: Path) -> None:
+def _pack_bundle(directory: Path, packed: Path) -> None:
     descriptor = os.open(packed, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "wb") as bundle, tarfile.open(fileobj=bundle, mode="w:gz") as archive:
-        archive.add(folder, arcname=folder.name)
-    for file in folder.iterdir():
+        archive.add(directory, arcname=directory.name)
+    for file in directory.iterdir():
         file.unlink()
-    folder.rmdir()
+    directory.rmdir()
 
 
 DEBUG: Final = Command(

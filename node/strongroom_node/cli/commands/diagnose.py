@@ -30,17 +30,17 @@ def _run_diagnose(context: Context) -> int:
             context.streams.print_stderr(
                 f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
             )
-    found: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
+    findings: list[Any] = diagnosis.diagnose(paths, os.environ, left_out)
     if context.format != "table":
-        print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in found])
+        print_value(context, [{name: getattr(each, name) for name in each.__slots__} for each in findings])
     else:
-        _print_findings(context, found)
-    worst = {each.status for each in found}
+        _print_findings(context, findings)
+    worst = {each.status for each in findings}
     return FAILURES if "failure" in worst else WARNINGS if "warning" in worst else OK
 
 
-def _print_findings(context: Context, found: list[Any]) -> None:
-    for each in found:
+def _print_findings(context: Context, findings: list[Any]) -> None:
+    for each in findings:
         context.streams.print_line(f"[ {each.status} ] {each.about}: {each.text}")
         if each.repair:
             context.streams.print_line(f"              {each.repair}")

@@ -104,19 +104,20 @@ def build_init_body(context: Context, *, is_auto: bool) -> Body:
     return body
 
 
-def _build_result(answer: Body, body: Body, *, is_auto: bool) -> Body:
-    keys = _coerce_strings(answer.get("keys_base64"))
-    recovery = _coerce_strings(answer.get("recovery_keys_base64"))
+def _build_result(response: Body, body: Body, *, is_auto: bool) -> Body:
+    keys = _coerce_strings(response.get("keys_base64"))
+    recovery = _coerce_strings(response.get("recovery_keys_base64"))
     return {
         "unseal_keys_b64": keys,
-        "unseal_keys_hex": _coerce_strings(answer.get("keys")),
+        "unseal_keys_hex": _coerce_strings(response.get("keys")),
         "unseal_shares": 1 if is_auto else body["secret_shares"],
         "unseal_threshold": 1 if is_auto else body["secret_threshold"],
         "recovery_keys_b64": recovery,
-        "recovery_keys_hex": _coerce_strings(answer.get("recovery_keys")) or [_convert_to_hex(key) for key in recovery],
+        "recovery_keys_hex": _coerce_strings(response.get("recovery_keys"))
+        or [_convert_to_hex(key) for key in recovery],
         "recovery_keys_shares": body["recovery_shares"],
         "recovery_keys_threshold": body["recovery_threshold"],
-        "root_token": str(answer.get("root_token") or ""),
+        "root_token": str(response.get("root_token") or ""),
     }
 
 

@@ -34,10 +34,10 @@ def _format_timestamp(text: str) -> str:
     """Convert an RFC 3339 timestamp to Go's RFC 822 layout: "23 Nov 26 19:29 UTC"."""
     seconds, _, _ = text.partition(".")
     try:
-        moment = datetime.strptime(seconds.removesuffix("Z") + "+0000", "%Y-%m-%dT%H:%M:%S%z")
+        parsed = datetime.strptime(seconds.removesuffix("Z") + "+0000", "%Y-%m-%dT%H:%M:%S%z")
     except ValueError:
         return text
-    return moment.strftime("%d %b %y %H:%M UTC")
+    return parsed.strftime("%d %b %y %H:%M UTC")
 
 
 def _show_key_status(context: Context) -> int:

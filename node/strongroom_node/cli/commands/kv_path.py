@@ -43,10 +43,10 @@ class KVPath(NamedTuple):
 def resolve_kv_path(context: Context) -> KVPath:
     """Resolve the first argument to a KV path. Raises CommandFailed or UsageFailed."""
     argument = clean_path(context.arguments[0])
-    given = clean_path(context.flags.get_string("mount")) if context.flags.is_declared("mount") else ""
-    if given:
-        mount, version = find_kv_mount(context, given)
-        return KVPath(mount or given, argument, version)
+    mount_flag = clean_path(context.flags.get_string("mount")) if context.flags.is_declared("mount") else ""
+    if mount_flag:
+        mount, version = find_kv_mount(context, mount_flag)
+        return KVPath(mount or mount_flag, argument, version)
     if not argument:
         raise UsageFailed("The path is empty")
     mount, version = find_kv_mount(context, argument)

@@ -69,12 +69,12 @@ def _roll_back_secret(context: Context) -> int:
     if kv.version != 2:
         raise CommandFailed("K/V engine mount must be version 2 for rollback support")
     path = kv.build_v2_path("data")
-    newest = read_before_write(context, path)
-    metadata = ((newest.data if newest else None) or {}).get("metadata")
+    latest = read_before_write(context, path)
+    metadata = ((latest.data if latest else None) or {}).get("metadata")
     if not isinstance(metadata, dict) or "version" not in metadata:
         return report_no_value(context, path)
-    wanted = read_before_write(context, path, version)
-    body = (wanted.data if wanted else None) or {}
+    target = read_before_write(context, path, version)
+    body = (target.data if target else None) or {}
     data, about = body.get("data"), body.get("metadata")
     if isinstance(about, dict) and about.get("destroyed"):
         raise CommandFailed("Cannot roll back to a version that has been destroyed")

@@ -54,8 +54,8 @@ class PKIMount:
     def read(self, path: str, *, is_list: bool = False) -> dict[str, Any]:
         """Read a path under the mount, or an absolute one with a leading slash. A 404 is not an error."""
         query = {"list": "true"} if is_list else None
-        place = path.removeprefix("/") if path.startswith("/") else f"{self.path}/{path}"
-        return self._context.call("", "GET", place, query=query, not_found_ok=True).data()
+        full_path = path.removeprefix("/") if path.startswith("/") else f"{self.path}/{path}"
+        return self._context.call("", "GET", full_path, query=query, not_found_ok=True).data()
 
     def list_keys(self, path: str) -> list[str]:
         """List the keys at a path."""
@@ -63,10 +63,10 @@ class PKIMount:
 
 
 def _check_expiry(
-    mount: PKIMount, path: str, what: str, ends: datetime, limits: dict[Status, timedelta]
+    mount: PKIMount, path: str, what: str, expiry: datetime, limits: dict[Status, timedelta]
 ) -> HealthFinding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
-    left, day = ends - mount.now, f"{ends:%Y-%m-%d}"
+    left, day = expiry - mount.now, f"{expiry:%Y-%m-%d}"
     for status, limit in limits.items():
         if left < limit:
             return HealthFinding(status, path, f"{what} expires on {day}: replace it in time")
@@ -92,12 +92,12 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     for name in mount.list_keys("issuers"):
         text = str(mount.read(f"issuer/{name}/crl").get("crl", ""))
         if text:
-            found = x509.load_pem_x509_crl(text.encode())
-            ends = found.next_update_utc or mount.now
+            crl = x509.load_pem_x509_crl(text.encode())
+            expiry = crl.next_update_utc or mount.now
             path = f"/{mount.path}/issuer/{name}/crl"
             percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
-            limit = (ends - found.last_update_utc) * (100 - percent) / 100
-            yield _check_expiry(mount, path, "The revocation list", ends, {"critical": limit})
+            limit = (expiry - crl.last_update_utc) * (100 - percent) / 100
+            yield _check_expiry(mount, path, "The revocation list", expiry, {"critical": limit})
 
 
 def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
@@ -176,22 +176,22 @@ CHECKS: Final[dict[str, Callable[[PKIMount], Iterator[HealthFinding]]]] = {
 
 def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
     """Run the enabled checks."""
-    found = {}
+    findings = {}
     for name, check in CHECKS.items():
         parts = [part for part, parent in PARENTS.items() if parent == name]
         if not any(mount.config.is_enabled(each) for each in (name, *parts)):
             continue
         try:
-            found[name] = list(check(mount))
+            findings[name] = list(check(mount))
         except CommandFailed as error:
             if error.status != 403:
                 raise
-            found[name] = [
+            findings[name] = [
                 HealthFinding(
                     "insufficient_permissions", f"/{mount.path}", "The token lacks the permissions for this check"
                 )
             ]
-    return found
+    return findings
 
 
 def _run_health_check(context: Context) -> int:
@@ -212,15 +212,15 @@ def _run_health_check(context: Context) -> int:
         context.streams.print_stderr(
             f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored)}"
         )
-    found = run_checks(
+    findings = run_checks(
         PKIMount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config)
     )
     if context.format != "table":
-        print_value(context, {name: [each._asdict() for each in results] for name, results in found.items()})
+        print_value(context, {name: [each._asdict() for each in results] for name, results in findings.items()})
     else:
-        rows = [(name, *each) for name, results in found.items() for each in results]
+        rows = [(name, *each) for name, results in findings.items() for each in results]
         context.streams.print_line(fit_table(("check", "status", "endpoint", "message"), rows, _WIDTH))
-    code = max((CODES[each.status] for results in found.values() for each in results), default=OK)
+    code = max((CODES[each.status] for results in findings.values() for each in results), default=OK)
     return code if code >= RETURN_INDICATORS[indicator] else OK
 
 

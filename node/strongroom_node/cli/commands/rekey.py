@@ -126,14 +126,14 @@ def _submit_share(context: Context, base: str) -> int:
             ),
         )
     nonce, key = _read_nonce_and_key(context, format_go_value(status.get("nonce", "")))
-    answer = context.call("Error posting unseal key", "PUT", f"{base}/{verb}", {"key": key, "nonce": nonce}).data()
-    if not answer.get("complete"):
+    response = context.call("Error posting unseal key", "PUT", f"{base}/{verb}", {"key": key, "nonce": nonce}).data()
+    if not response.get("complete"):
         current = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
         return _print_status(context, current)
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
-    return print_once(context, lambda shown: _print_keys(shown, status, answer))
+    return print_once(context, lambda shown: _print_keys(shown, status, response))
 
 
 def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
@@ -181,16 +181,16 @@ def _print_status(context: Context, status: Body) -> int:
     return OK
 
 
-def _print_keys(context: Context, status: Body, answer: Body) -> int:
+def _print_keys(context: Context, status: Body, response: Body) -> int:
     if context.format != "table":
-        return print_value(context, answer)
-    keys = _coerce_strings(answer.get("keys_base64"))
-    fingerprints = _coerce_strings(answer.get("pgp_fingerprints"))
+        return print_value(context, response)
+    keys = _coerce_strings(response.get("keys_base64"))
+    fingerprints = _coerce_strings(response.get("pgp_fingerprints"))
     context.streams.print_line()
     for index, key in enumerate(keys):
         mark = f" fingerprint: {fingerprints[index]}; value" if index < len(fingerprints) else ""
         context.streams.print_line(f"Key {index + 1}{mark}: {key}")
-    context.streams.print_line(f"\nOperation nonce: {format_go_value(answer.get('nonce', ''))}")
+    context.streams.print_line(f"\nOperation nonce: {format_go_value(response.get('nonce', ''))}")
     if not keys:
         context.streams.print_line("\n" + DONE_WITHOUT_SHARES)
         return OK
@@ -201,11 +201,11 @@ def _print_keys(context: Context, status: Body, answer: Body) -> int:
         "kind": kind,
     }
     more = UNSEALS if kind == "unseal" else ""
-    if answer.get("verification_required"):
+    if response.get("verification_required"):
         context.streams.print_line("\n" + wrap_text((VERIFY + more).format(**counts), 0))
         use = "unseal" if kind == "unseal" else "perform operations on"
         context.streams.print_line("\n" + wrap_text(VERIFY_FOLLOWS.format(use=use), 0))
-        context.streams.print_line(f"\nVerification nonce: {format_go_value(answer.get('verification_nonce', ''))}")
+        context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
         return OK
     context.streams.print_line("\n" + wrap_text((DONE + more).format(**counts), 0))
     return OK

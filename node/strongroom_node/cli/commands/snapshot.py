@@ -91,14 +91,14 @@ def _write_response(descriptor: int, response: HTTPResponse, progress: ProgressL
 
 def _read(path: str, progress: ProgressLine, counter: KeyCounter | None = None) -> SnapshotArchive:
     """Verify a snapshot file, and count its keys if a counter is provided. Raises CorruptArchive or OSError."""
-    whole = os.path.getsize(path)  # noqa: PTH202
+    total_bytes = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
         take_state = counter.count_chunk if counter else lambda _chunk: None
-        return read_archive(file, lambda done: progress.show("Checking", done, whole), take_state)
+        return read_archive(file, lambda done: progress.show("Checking", done, total_bytes), take_state)
 
 
-def _sync_directory(folder: str) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _sync_directory(directory: str) -> None:
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(handle)
     finally:
@@ -110,11 +110,11 @@ def _restore_snapshot(context: Context) -> int:
     suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
-            whole, meta = os.fstat(file.fileno()).st_size, read_meta(file)
+            total_bytes, meta = os.fstat(file.fileno()).st_size, read_meta(file)
             file.seek(0)
 
             def sent(done: int) -> None:
-                progress.show("Sending" if done < whole else "Sent, the cluster is restoring", done, whole)
+                progress.show("Sending" if done < total_bytes else "Sent, the cluster is restoring", done, total_bytes)
 
             upload: Any = CountingReader(file, sent)
             client = context.create_client()

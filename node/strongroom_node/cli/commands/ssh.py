@@ -61,32 +61,34 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
     reply = context.call(f"Error signing {public}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
-    with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as folder:
-        certificate = _write_file(folder, "certificate", _get_field(reply, "signed_key"))
-        known, strict = (
+    with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as directory:
+        certificate = _write_file(directory, "certificate", _get_field(reply, "signed_key"))
+        known_hosts, strict = (
             context.flags.get_string("user-known-hosts-file"),
             context.flags.get_string("strict-host-key-checking"),
         )
         if authority := context.flags.get_string("host-key-mount-point").strip("/"):
-            answer = context.call("Error reading the host CA", "GET", f"{authority}/config/ca")
+            response = context.call("Error reading the host CA", "GET", f"{authority}/config/ca")
             names = context.flags.get_string("host-key-hostnames")
-            known = _write_file(folder, "known_hosts", f"@cert-authority {names} {_get_field(answer, 'public_key')}")
+            known_hosts = _write_file(
+                directory, "known_hosts", f"@cert-authority {names} {_get_field(response, 'public_key')}"
+            )
             strict = "yes"
-        given = ["-i", private, "-o", f"CertificateFile={certificate}", *_build_host_key_options(known, strict)]
+        given = ["-i", private, "-o", f"CertificateFile={certificate}", *_build_host_key_options(known_hosts, strict)]
         return _run_program([context.flags.get_string("ssh-executable"), *given, f"{user}@{host}", *options])
 
 
 def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
-    folder = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
-    paths = [os.path.join(folder, name) for name in KEYS]  # noqa: PTH118
+    directory = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
+    paths = [os.path.join(directory, name) for name in KEYS]  # noqa: PTH118
     usual = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
     public = context.flags.get_string("public-key-path") or f"{usual}.pub"
     return context.flags.get_string("private-key-path") or public.removesuffix(".pub"), public
 
 
-def _write_file(folder: str, name: str, text: str) -> str:
-    path = os.path.join(folder, name)  # noqa: PTH118  -- pathlib costs 5 ms
+def _write_file(directory: str, name: str, text: str) -> str:
+    path = os.path.join(directory, name)  # noqa: PTH118  -- pathlib costs 5 ms
     with open(path, "w", encoding="utf-8") as file:  # noqa: PTH123
         file.write(text.rstrip("\n") + "\n")
     return path
@@ -131,10 +133,10 @@ def _resolve_host(host: str) -> str:
 
 def _look_up_role(context: Context, address: str) -> str:
     """Return the only role that matches an IP address. Raises UsageFailed if there are none or several."""
-    answer = context.call(
+    response = context.call(
         "Error looking for a role", "PUT", f"{_get_mount_point(context)}/lookup", {"ip": address}
     ).data()
-    roles = [str(name) for name in answer.get("roles") or ()]
+    roles = [str(name) for name in response.get("roles") or ()]
     if len(roles) != 1:
         found = f"several roles reach {address}: {', '.join(roles)}" if roles else f"no role reaches {address}"
         raise UsageFailed(f"{found}. Name one with -role")
@@ -156,8 +158,8 @@ def _open_secret_pipe(text: str) -> Iterator[int]:
 # --- Running ssh
 
 
-def _build_host_key_options(known: str, strict: str) -> list[str]:
-    given = (("UserKnownHostsFile", known), ("StrictHostKeyChecking", strict))
+def _build_host_key_options(known_hosts: str, strict: str) -> list[str]:
+    given = (("UserKnownHostsFile", known_hosts), ("StrictHostKeyChecking", strict))
     return [word for name, value in given if value for word in ("-o", f"{name}={value}")]
 
 

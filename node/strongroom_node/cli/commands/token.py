@@ -19,11 +19,11 @@ def _look_up_token(context: Context) -> int:
         raise UsageFailed("Not enough arguments with -accessor (expected 1, got 0)")
     if not context.arguments:
         return print_secret(context, context.call(doing, "GET", "auth/token/lookup-self").envelope())
-    given = context.arguments[0].strip()
+    argument = context.arguments[0].strip()
     if is_accessor:
-        reply = context.call(doing, "POST", "auth/token/lookup-accessor", {"accessor": given})
+        reply = context.call(doing, "POST", "auth/token/lookup-accessor", {"accessor": argument})
     else:
-        reply = context.call(doing, "POST", "auth/token/lookup", {"token": given})
+        reply = context.call(doing, "POST", "auth/token/lookup", {"token": argument})
     return print_secret(context, reply.envelope())
 
 
@@ -63,18 +63,18 @@ def _check_revoke(context: Context) -> None:
 
 def _revoke_token(context: Context) -> int:
     _check_revoke(context)
-    flags, given = context.flags, [argument.strip() for argument in context.arguments]
+    flags, arguments = context.flags, [argument.strip() for argument in context.arguments]
     mode, is_accessor, is_self = flags.get_string("mode"), flags.get_bool("accessor"), flags.get_bool("self")
     doing = "Error revoking token"
     if is_self:
         context.call(doing, "PUT", "auth/token/revoke-self")
     elif is_accessor:
-        context.call(doing, "POST", "auth/token/revoke-accessor", {"accessor": given[0]})
+        context.call(doing, "POST", "auth/token/revoke-accessor", {"accessor": arguments[0]})
     elif mode == "path":
-        context.call(doing, "PUT", f"sys/leases/revoke-prefix/{given[0]}")
+        context.call(doing, "PUT", f"sys/leases/revoke-prefix/{arguments[0]}")
     else:
         path = "auth/token/revoke-orphan" if mode else "auth/token/revoke"
-        context.call(doing, "PUT", path, {"token": given[0]})
+        context.call(doing, "PUT", path, {"token": arguments[0]})
     context.streams.print_line("Success! Revoked token (if it existed)")
     return OK
 
@@ -90,8 +90,8 @@ def _show_capabilities(context: Context) -> int:
         reply = context.call(doing, "POST", "sys/capabilities", {"token": token[0], "path": path})
     else:
         reply = context.call(doing, "POST", "sys/capabilities-self", {"path": path})
-    found = reply.data().get("capabilities")
-    names = sorted(str(name) for name in found) if isinstance(found, list) else []
+    capabilities = reply.data().get("capabilities")
+    names = sorted(str(name) for name in capabilities) if isinstance(capabilities, list) else []
     if context.format != "table":
         return print_value(context, names)
     context.streams.print_line(", ".join(names))

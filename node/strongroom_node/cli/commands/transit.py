@@ -21,12 +21,12 @@ def _import_version(context: Context) -> int:
 
 
 def _send_wrapped_key(context: Context, action: str) -> int:
-    path, given, *options = context.arguments
+    path, key_argument, *options = context.arguments
     mount, keys, name = path.strip("/").rpartition("/keys/")
     if not (mount and keys and name) or "/" in name:
         raise UsageFailed(f"{path} is no transit key: name one as transit/keys/orders")
     data = parse_data(options, context.streams)
-    key = _read_key_material(context, given)
+    key = _read_key_material(context, key_argument)
     public = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
     body = {**data, "ciphertext": _wrap_key(key, str(public.get("public_key"))), "hash_function": "SHA256"}
     target = f"{mount}/keys/{name}/{action}"
@@ -35,12 +35,12 @@ def _send_wrapped_key(context: Context, action: str) -> int:
     )
 
 
-def _read_key_material(context: Context, given: str) -> bytes:
+def _read_key_material(context: Context, key_argument: str) -> bytes:
     try:
-        if given == "-":
+        if key_argument == "-":
             text = context.streams.read_bytes()
         else:
-            text = read_file(given[1:]) if given.startswith("@") else given.encode()
+            text = read_file(key_argument[1:]) if key_argument.startswith("@") else key_argument.encode()
         return base64.b64decode(b"".join(text.split()), validate=True)
     except binascii.Error as error:
         raise UsageFailed("The key is no base64") from error

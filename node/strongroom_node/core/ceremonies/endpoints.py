@@ -59,78 +59,78 @@ async def handle_ceremony_request(
     return await _HANDLERS[path](keeper, CeremonyRequest("POST" if method == "PUT" else method, body, is_entitled))
 
 
-async def _handle_init(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
-    match asked.method:
+async def _handle_init(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+    match request.method:
         case "GET":
             return {"initialized": keeper.is_initialized}
         case "POST":
-            return await keeper.initialize(parse_body(InitBody, asked.body))
+            return await keeper.initialize(parse_body(InitBody, request.body))
     raise UnsupportedMethod("GET", "POST", "PUT")
 
 
-async def _handle_unseal(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
-    if asked.method != "POST":
+async def _handle_unseal(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+    if request.method != "POST":
         raise UnsupportedMethod("POST", "PUT")
-    return await keeper.unseal(parse_body(UnsealBody, asked.body))
+    return await keeper.unseal(parse_body(UnsealBody, request.body))
 
 
-async def _handle_seal_status(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
-    if asked.method != "GET":
+async def _handle_seal_status(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+    if request.method != "GET":
         raise UnsupportedMethod("GET")
     return keeper.get_seal_status()
 
 
-async def _handle_rekey_init(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
-    match asked.method:
+async def _handle_rekey_init(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
+    match request.method:
         case "GET":
             return rekey.get_status()
         case "POST":
-            return await rekey.start(parse_body(RekeyBody, asked.body), is_entitled=asked.is_entitled)
+            return await rekey.start(parse_body(RekeyBody, request.body), is_entitled=request.is_entitled)
         case "DELETE":
-            await rekey.cancel(is_entitled=asked.is_entitled)
+            await rekey.cancel(is_entitled=request.is_entitled)
             return None
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_rekey_update(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
-    return await rekey.submit_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_rekey_update(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
+    return await rekey.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
 
 
-async def _handle_rekey_verify(rekey: Rekey, asked: CeremonyRequest) -> CeremonyResponse:
-    match asked.method:
+async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> CeremonyResponse:
+    match request.method:
         case "GET":
             return rekey.get_verification_status()
         case "POST":
-            return await rekey.submit_verification_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+            return await rekey.submit_verification_share(*_parse_share(request.body), is_entitled=request.is_entitled)
         case "DELETE":
-            return await rekey.restart_verification(is_entitled=asked.is_entitled)
+            return await rekey.restart_verification(is_entitled=request.is_entitled)
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_attempt(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
-    match asked.method:
+async def _handle_root_attempt(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+    match request.method:
         case "GET":
             return keeper.generate_root.get_status()
         case "POST":
             return await keeper.generate_root.start(
-                parse_body(GenerateRootBody, asked.body), is_entitled=asked.is_entitled
+                parse_body(GenerateRootBody, request.body), is_entitled=request.is_entitled
             )
         case "DELETE":
-            await keeper.generate_root.cancel(is_entitled=asked.is_entitled)
+            await keeper.generate_root.cancel(is_entitled=request.is_entitled)
             return None
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_update(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
-    return await keeper.generate_root.submit_share(*_parse_share(asked.body), is_entitled=asked.is_entitled)
+async def _handle_root_update(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+    return await keeper.generate_root.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
 
 
 def _parse_share(body: object) -> tuple[bytes, str]:
-    given = parse_body(ShareBody, body)
-    if not given.key:
+    share_body = parse_body(ShareBody, body)
+    if not share_body.key:
         raise BadRequest("'key' must be specified in request body as JSON")
     with translate_errors():
-        return decode_share(given.key), given.nonce
+        return decode_share(share_body.key), share_body.nonce
 
 
 Handler = Callable[[SealManager, CeremonyRequest], Awaitable[CeremonyResponse]]
@@ -142,10 +142,10 @@ def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
 
 
 def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:
-    async def handle(keeper: SealManager, asked: CeremonyRequest) -> CeremonyResponse:
+    async def handle(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
         if not keeper.has_recovery_keys:
             raise BadRequest("recovery rekeying not supported")
-        return await handler(keeper.rekey_recovery, asked)
+        return await handler(keeper.rekey_recovery, request)
 
     return handle
 

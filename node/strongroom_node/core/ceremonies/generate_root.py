@@ -62,8 +62,8 @@ class GenerateRoot:
         Raises BadRequest. An authorized caller (`is_entitled`) may replace an attempt that was started without a token.
         """
         self._require_unsealed()
-        made = "" if body.otp or body.pgp_key else random_base62(TOKEN_CHARACTERS)
-        otp = body.otp or made
+        generated_otp = "" if body.otp or body.pgp_key else random_base62(TOKEN_CHARACTERS)
+        otp = body.otp or generated_otp
         fingerprint = ""
         if otp:
             if len(otp.encode(errors="replace")) != TOKEN_CHARACTERS:
@@ -74,7 +74,7 @@ class GenerateRoot:
         pgp_key = "" if otp else body.pgp_key
         attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_entitled)
         await self._custody.run_exclusive(lambda: self._start_attempt(attempt))
-        return self.get_status(made)
+        return self.get_status(generated_otp)
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
@@ -118,9 +118,9 @@ class GenerateRoot:
             key = combine_shares(shares, authority.threshold)
         with translate_errors("root generation aborted: "):
             await self._custody.authenticate_offline(key)
-        answer = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
+        response = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
         self.reset()
-        return answer
+        return response
 
     def _build_response(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
         required = self._custody.read_share_plan().threshold

@@ -94,18 +94,18 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
 
     Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
     """
-    given = {name: twin for name, twin in _RECOVERY_FIELDS.items() if getattr(body, name)}
-    if not given:
+    provided = {name: twin for name, twin in _RECOVERY_FIELDS.items() if getattr(body, name)}
+    if not provided:
         return body, ()
-    conflicts = [name for name, twin in given.items() if getattr(body, twin) not in (0, [], getattr(body, name))]
+    conflicts = [name for name, twin in provided.items() if getattr(body, twin) not in (0, [], getattr(body, name))]
     if conflicts:
         raise BadRequest(
             f"parameters {','.join(conflicts)} not applicable to seal type {kind}: they differ from"
-            f" {','.join(given[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold and"
+            f" {','.join(provided[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold and"
             " -recovery-pgp-keys"
         )
-    merged = structs.replace(body, **{twin: getattr(body, name) for name, twin in given.items()})
-    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(given)),)
+    merged = structs.replace(body, **{twin: getattr(body, name) for name, twin in provided.items()})
+    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided)),)
 
 
 async def generate_keys(order: InitRequest, custody: RootKeyStore) -> InitKeys:
@@ -117,7 +117,7 @@ async def generate_keys(order: InitRequest, custody: RootKeyStore) -> InitKeys:
     held_key = custody.generate_key()
     has_shares = order.plan != NO_PLAN
     shares = split_key(held_key, order.plan, custody.entropy) if has_shares else []
-    given = await encrypt_shares(shares, order.recipients)
+    encrypted_shares = await encrypt_shares(shares, order.recipients)
     kind = custody.seal.kind
     with translate_errors():
         if custody.seal.stores_keys:
@@ -129,7 +129,7 @@ async def generate_keys(order: InitRequest, custody: RootKeyStore) -> InitKeys:
             records = await custody.build_root_records(root_key, held_key)
             records[SEAL_CONFIG_PATH] = custody.encode_share_plan(order.plan, kind)
         await custody.barrier.keyring.initialize(root_key, records)
-    return InitKeys(root_key, tuple(given), custody.seal.stores_keys)
+    return InitKeys(root_key, tuple(encrypted_shares), custody.seal.stores_keys)
 
 
 def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:

@@ -137,12 +137,12 @@ class Rekey:
             record = self._custody.barrier.view(BACKUP_PREFIX).get(self._backup)
         if record is None:
             raise BadRequest("no backed-up keys found")
-        kept = codec.unpack(record)
+        backup = codec.unpack(record)
         spelled = {
             fingerprint: [base64.b64encode(bytes.fromhex(share)).decode() for share in shares]
-            for fingerprint, shares in kept["keys"].items()
+            for fingerprint, shares in backup["keys"].items()
         }
-        return {"nonce": kept["nonce"], "keys": kept["keys"], "keys_base64": spelled}
+        return {"nonce": backup["nonce"], "keys": backup["keys"], "keys_base64": spelled}
 
     async def delete_backup(self) -> None:
         """Delete the encrypted shares, if there are any."""
@@ -241,23 +241,23 @@ class Rekey:
         shares = split_key(new_key, order.plan, custody.entropy) if hands_out else []
         with translate_errors():
             recipients = await parse_recipients(order.pgp_keys, order.plan.shares)
-            given = await encrypt_shares(shares, recipients)
+            encrypted_shares = await encrypt_shares(shares, recipients)
         if order.has_backup:
-            await self._store_backup(progress, given)
-        answer = {
+            await self._store_backup(progress, encrypted_shares)
+        response = {
             "nonce": progress.nonce,
             "complete": True,
-            **build_key_fields("keys", given),
+            **build_key_fields("keys", encrypted_shares),
             "pgp_fingerprints": list(order.pgp_fingerprints) or None,
             "backup": order.has_backup,
             "verification_required": order.is_verified,
         }
         if order.is_verified:
             progress.await_verification(new_key, random_uuid())
-            return answer | {"verification_nonce": progress.verification_nonce}
+            return response | {"verification_nonce": progress.verification_nonce}
         await self._commit_new_key(new_key, order.plan)
         self.reset()
-        return answer
+        return response
 
     async def _commit_new_key(self, new_key: bytes, plan: SharePlan) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
@@ -277,8 +277,8 @@ class Rekey:
             records |= await custody.rebuild_verifier(root_key)
             await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
-    async def _store_backup(self, progress: RekeyProgress, given: Sequence[bytes]) -> None:
-        keys = group_by_fingerprint(progress.order.pgp_fingerprints, given)
+    async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
+        keys = group_by_fingerprint(progress.order.pgp_fingerprints, encrypted_shares)
         with translate_errors():
             with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))

@@ -105,11 +105,11 @@ class RootKeyStore:
         StoreCorrupt.
         """
         if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
-            asked = self.barrier.get_plain(ROOT_KEY_PATH)
+            wrapped_root = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
                 await self._unwrap_record(ROOT_KEY_PATH, _ROOT, self.seal)
             except UnwrapFailed:
-                self._under_old = asked  # applies only while the stored record is still this one
+                self._under_old = wrapped_root  # applies only while the stored record is still this one
         return self.active_seal
 
     def read_share_plan(self) -> SharePlan:
@@ -255,8 +255,8 @@ class RootKeyStore:
         """Raise UnwrapFailed unless `key` is the recovery key."""
         if self.barrier.get_plain(RECOVERY_KEY_PATH) is None:
             raise UnwrapFailed("no recovery key found")
-        kept = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY, self.active_seal)
-        if not hmac.compare_digest(kept, key):
+        stored_key = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY, self.active_seal)
+        if not hmac.compare_digest(stored_key, key):
             raise UnwrapFailed("recovery key does not match submitted values")
 
     async def build_rewrapped_records(self) -> dict[str, bytes]:

@@ -66,18 +66,18 @@ class ClusterJoiner:
 
     async def handle_join_request(self, body: object) -> dict[str, Any]:
         """Handle `sys/storage/raft/join`. Raises BadRequest or Unavailable."""
-        asked = parse_body(JoinBody, body)
+        join_body = parse_body(JoinBody, body)
         target = JoinTarget(
-            api_address=asked.leader_api_addr,
-            tls_server_name=asked.leader_tls_servername,
-            ca_certificate=asked.leader_ca_cert,
-            client_certificate=asked.leader_client_cert,
-            client_key=SecretBytes(asked.leader_client_key.encode()),
-            discovery=asked.auto_join,
-            scheme=asked.auto_join_scheme or "https",
-            port=asked.auto_join_port or API_PORT,
+            api_address=join_body.leader_api_addr,
+            tls_server_name=join_body.leader_tls_servername,
+            ca_certificate=join_body.leader_ca_cert,
+            client_certificate=join_body.leader_client_cert,
+            client_key=SecretBytes(join_body.leader_client_key.encode()),
+            discovery=join_body.auto_join,
+            scheme=join_body.auto_join_scheme or "https",
+            port=join_body.auto_join_port or API_PORT,
         )
-        return {"joined": await self.join((target,), non_voter=asked.non_voter, retries=asked.retry)}
+        return {"joined": await self.join((target,), non_voter=join_body.non_voter, retries=join_body.retry)}
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""

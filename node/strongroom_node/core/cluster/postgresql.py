@@ -224,12 +224,12 @@ class PostgresqlBackend:
             try:
                 self._certificate.renew()
                 self.log.addresses = self._list_addresses()
-                told = self.authority.add_trust_report(self._own)
+                echo = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
-                    await self.roster.store_record(self.node_id, told)
+                    await self.roster.store_record(self.node_id, echo)
                     await self.authority.maintain(self._build_echo())
                 else:
-                    await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
+                    await self.gateway.send(ECHO, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("no echo", error=type(error).__name__)
             self.statuses.sample_index()
@@ -250,12 +250,12 @@ class PostgresqlBackend:
 
     def _list_addresses(self) -> dict[str, str]:
         """Return each node's cluster address. The active node omits nodes without a recent echo."""
-        told = self.roster.all()
+        records = self.roster.all()
         if self.log.is_active:
-            told = {
-                node: record for node, record in told.items() if node == self.node_id or self._has_recent_echo(node)
+            records = {
+                node: record for node, record in records.items() if node == self.node_id or self._has_recent_echo(node)
             }
-        return {node: record.cluster_address.removeprefix("https://") for node, record in told.items()}
+        return {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
 
     def _has_recent_echo(self, node_id: str) -> bool:
         silence = self.roster.silence_seconds(node_id)
@@ -292,12 +292,14 @@ class PostgresqlBackend:
         self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
             return
-        told, known = decode_echo(payload), self.roster.find(node_id).cluster_address
-        is_moved = known not in {"", told.cluster_address}
-        if is_moved and not await has_left_address(self.store.peering, node_id, known.removeprefix("https://"), told):
+        echo, old_address = decode_echo(payload), self.roster.find(node_id).cluster_address
+        is_moved = old_address not in {"", echo.cluster_address}
+        if is_moved and not await has_left_address(
+            self.store.peering, node_id, old_address.removeprefix("https://"), echo
+        ):
             _log.warning("node is still where it was, somebody else tells another address", node_id=node_id)
             return
-        await self.roster.store_record(node_id, told)
+        await self.roster.store_record(node_id, echo)
 
     async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
@@ -323,13 +325,13 @@ class PostgresqlBackend:
 
     def nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
-        told = []
+        descriptions = []
         for node_id, record in sorted(self.roster.all().items()):
             silence = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
             heard_at = None if silence is None else self._core.now() - silence
             node = format_node(record, heard_at, is_active=node_id == self.log.leader)
-            told.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
-        return told
+            descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
+        return descriptions
 
     def _read_status(self) -> NodeStatus:
         """Return this node's status. The disk is the one with its local copy, which keeps no reserve."""

@@ -51,8 +51,8 @@ class Acceptor:
         self._deal = deal
         self._tasks: dict[asyncio.Task[None], None] = {}
         """Pending connections, in order of arrival."""
-        for one in bound:
-            self._watch_socket(one)
+        for listening in bound:
+            self._watch_socket(listening)
 
     @property
     def port(self) -> int:
@@ -176,12 +176,12 @@ class Acceptor:
                 raise ProxyHeaderInvalid("the connection was closed")
             seen = len(data)
             try:
-                found = parse_proxy_header(data)
+                header = parse_proxy_header(data)
             except NoProxyHeader:
-                found = None, 0
-            if found is not None:
+                header = None, 0
+            if header is not None:
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
-                source, length = found
+                source, length = header
                 client.recv(length)
                 return source
 

@@ -252,12 +252,12 @@ class HTTPConnection(asyncio.Protocol):
         if body is None:
             pace = TransferRate(listener.loop.time(), listener.settings.timeouts.body)
             self._upload = IncomingUpload(head, pace, self._send_continue, self._update_flow_control)
-        answer = listener.responder.start_response(head, body or b"", self, self._upload)
-        if isinstance(answer, EncodedResponse):
+        response = listener.responder.start_response(head, body or b"", self, self._upload)
+        if isinstance(response, EncodedResponse):
             self._release_body()
-            self._send(head, answer)
+            self._send(head, response)
             return
-        self._task = listener.loop.create_task(self._await_and_send(head, answer))
+        self._task = listener.loop.create_task(self._await_and_send(head, response))
         self._task.add_done_callback(self._on_request_done)
         if self._upload is None:
             self.state = states.REQUEST_STARTED[self.state]
@@ -267,24 +267,24 @@ class HTTPConnection(asyncio.Protocol):
             self._feed_upload(self._upload)
 
     async def _await_and_send(self, head: RequestHead, work: Coroutine[Any, Any, EncodedResponse]) -> None:
-        answer = await work
+        response = await work
         if self._held:
             self._release_body()
-        pieces = answer.pieces
-        if pieces is None:
-            self._send(head, answer)
+        chunks = response.pieces
+        if chunks is None:
+            self._send(head, response)
             return
         closes = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
         if self.state >= states.RELAYING or self.transport.is_closing():
-            pieces.close()
-        elif await send_stream(self, head, answer, pieces, self._listener, closes=closes):
+            chunks.close()
+        elif await send_stream(self, head, response, chunks, self._listener, closes=closes):
             if closes:
                 self.close()
             else:
                 self.state = states.RESPONSE_SENT[self.state]
                 self._set_deadline(self._listener.settings.timeouts.idle)
 
-    def _send(self, head: RequestHead | None, answer: EncodedResponse) -> None:
+    def _send(self, head: RequestHead | None, response: EncodedResponse) -> None:
         """Write a response. If `head` is None, close the connection afterwards."""
         if self.state >= states.RELAYING or self.transport.is_closing():
             return
@@ -292,7 +292,7 @@ class HTTPConnection(asyncio.Protocol):
         closes = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
         is_head = head is not None and head.method == "HEAD"
         data = serialize_response(
-            answer, listener.fixed[answer.status], listener.date(), closes=closes, is_head=is_head
+            response, listener.fixed[response.status], listener.date(), closes=closes, is_head=is_head
         )
         if closes or self._messages.waiting:
             self.transport.write(data)
@@ -352,10 +352,12 @@ class HTTPConnection(asyncio.Protocol):
         self._messages.clear()
         self._release_body()
         if not self.transport.is_closing():
-            answer = build_error_response(error.status, error.messages, get_error_headers(error))
+            response = build_error_response(error.status, error.messages, get_error_headers(error))
             is_head = head is not None and head.method == "HEAD"
             self.transport.write(
-                serialize_response(answer, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head)
+                serialize_response(
+                    response, listener.fixed[error.status], listener.date(), closes=True, is_head=is_head
+                )
             )
             self._discard_remaining_input()
 

@@ -162,8 +162,8 @@ class Listener:
     def _stop_accepting(self) -> Acceptor:
         """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
         if self._acceptor is None:
-            bound = [one for server in self._servers for one in server.sockets]
-            self._acceptor = Acceptor(self, [duplicate_socket(one.fileno()) for one in bound])
+            bound = [listening for server in self._servers for listening in server.sockets]
+            self._acceptor = Acceptor(self, [duplicate_socket(listening.fileno()) for listening in bound])
             for server in self._servers:
                 server.close()
         self._acceptor.close()

@@ -28,15 +28,15 @@ def bind_tcp(host: str, port: int) -> list[socket.socket]:
     `filename`.
     """
     hosts = ("0.0.0.0", "::") if host in ("", "::") else (host,)  # noqa: S104 -- as configured
-    found = [
+    addresses = [
         (info[0], info[4])
         for each in hosts
         for info in socket.getaddrinfo(each, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     ]
     for _ in range(_PORT_ATTEMPTS - 1 if port == 0 else 0):
         with contextlib.suppress(OSError):
-            return _bind_each(found, port)
-    return _bind_each(found, port)
+            return _bind_each(addresses, port)
+    return _bind_each(addresses, port)
 
 
 def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> list[socket.socket]:
@@ -48,8 +48,8 @@ def _bind_each(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> l
             try:
                 opened = socket.create_server((address[0], port, *address[2:]), family=family, backlog=BACKLOG)
             except OSError as error:
-                shown = f"[{address[0]}]:{port}" if family == socket.AF_INET6 else f"{address[0]}:{port}"
-                absent = OSError(error.errno, os.strerror(error.errno or 0), shown)
+                label = f"[{address[0]}]:{port}" if family == socket.AF_INET6 else f"{address[0]}:{port}"
+                absent = OSError(error.errno, os.strerror(error.errno or 0), label)
                 if error.errno not in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL):
                     raise absent from None
                 continue

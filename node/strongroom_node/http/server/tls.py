@@ -108,10 +108,10 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
 
 def _read_validity(certificate: Path) -> tuple[float, float] | None:
     try:
-        shown = x509.load_pem_x509_certificate(certificate.read_bytes())
+        parsed = x509.load_pem_x509_certificate(certificate.read_bytes())
     except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
         return None
-    return shown.not_valid_before_utc.timestamp(), shown.not_valid_after_utc.timestamp()
+    return parsed.not_valid_before_utc.timestamp(), parsed.not_valid_after_utc.timestamp()
 
 
 def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:

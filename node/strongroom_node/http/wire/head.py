@@ -119,12 +119,14 @@ class HeadParser:
 
     def parse(self, data: bytes) -> RequestHead:
         """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
-        kept, lines = self._kept, self._lines
-        if kept is not None and data.endswith(lines):
+        cached, lines = self._kept, self._lines
+        if cached is not None and data.endswith(lines):
             first = _PLAIN.fullmatch(data, 0, len(data) - len(lines))
             if first is not None:
-                head = RequestHead(first[1].decode(), first[2].decode(), kept.headers, kept.length, keeps_alive=True)
-                head.sender = kept.sender
+                head = RequestHead(
+                    first[1].decode(), first[2].decode(), cached.headers, cached.length, keeps_alive=True
+                )
+                head.sender = cached.sender
                 return head
         head = self._parse_uncached(data)
         lines = data[data.find(b"\r\n") :]
@@ -191,9 +193,9 @@ class _HeadCallbacks:
         interprets it.
         """
         if not value.isascii() and not _is_utf8(value):
-            said = name.lower().decode()
-            if said in _INTERPRETED_HEADERS or said.startswith("x-vault-"):
-                raise WireError(400, f"the header {said} is not UTF-8")
+            header_name = name.lower().decode()
+            if header_name in _INTERPRETED_HEADERS or header_name.startswith("x-vault-"):
+                raise WireError(400, f"the header {header_name} is not UTF-8")
             return
         self.headers.append((name.decode(), value.decode().rstrip(" \t")))
 

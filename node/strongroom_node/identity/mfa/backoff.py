@@ -21,5 +21,5 @@ def compute_remaining_backoff(tries: MFAAttempts, allowed: int, pause: float, no
     over = tries.failures - allowed
     if over < 0:
         return 0.0
-    whole = min(BACKOFF_SECONDS_MAX, pause * (1 << min(over, _DOUBLINGS_MAX)))
-    return max(0.0, tries.last + whole - now)
+    backoff = min(BACKOFF_SECONDS_MAX, pause * (1 << min(over, _DOUBLINGS_MAX)))
+    return max(0.0, tries.last + backoff - now)

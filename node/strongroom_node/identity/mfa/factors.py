@@ -14,24 +14,24 @@ _PREFIX: Final = "passcode="
 
 def parse_headers(values: Iterable[str]) -> Factors:
     """Parse `X-Vault-MFA: method[:passcode]` headers, each of which may be a comma-separated list (RFC 9110, 5.3)."""
-    found: dict[str, tuple[str, ...]] = {}
+    factors: dict[str, tuple[str, ...]] = {}
     for value in ",".join(values).split(","):
         method, _, passcode = value.strip().partition(":")
         if method:
-            found[method] = (*found.get(method, ()), *([passcode] if passcode else []))
-    return found
+            factors[method] = (*factors.get(method, ()), *([passcode] if passcode else []))
+    return factors
 
 
 def parse_payload(payload: Mapping[str, Any]) -> Factors:
     """Parse the `mfa_payload` of `sys/mfa/validate`. Raise BadRequest if it is malformed."""
-    for given in payload.values():
-        if not isinstance(given, list) or not all(isinstance(text, str) for text in given):
+    for passcodes in payload.values():
+        if not isinstance(passcodes, list) or not all(isinstance(text, str) for text in passcodes):
             raise BadRequest("invalid mfa payload")
-    return {method: tuple(text for text in given if text) for method, given in payload.items()}
+    return {method: tuple(text for text in passcodes if text) for method, passcodes in payload.items()}
 
 
-def get_passcode(given: tuple[str, ...]) -> str:
+def get_passcode(passcodes: tuple[str, ...]) -> str:
     """Return the passcode, or "" if there is none. Raise FactorRejected for several: each would be an extra guess."""
-    if len(given) > 1:
+    if len(passcodes) > 1:
         raise FactorRejected("failed to parse MFA factor, found multiple passcodes for the same MFA method")
-    return given[0].removeprefix(_PREFIX) if given else ""
+    return passcodes[0].removeprefix(_PREFIX) if passcodes else ""

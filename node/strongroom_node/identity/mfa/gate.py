@@ -64,10 +64,10 @@ class MFAValidator:
         return {enforcement.name: {"any": self._describe_methods(enforcement)} for enforcement in enforcements}
 
     def _describe_methods(self, enforcement: Enforcement) -> list[dict[str, object]]:
-        found = (self._store.get_method(method_id) for method_id in enforcement.mfa_method_ids)
+        methods = (self._store.get_method(method_id) for method_id in enforcement.mfa_method_ids)
         return [
             {"type": method.type, "id": method.id, "uses_passcode": method.uses_passcode, "name": method.name}
-            for method in found
+            for method in methods
             if method is not None
         ]
 
@@ -76,20 +76,20 @@ class MFAValidator:
 
         Raises PermissionDenied with the reasons for the failure.
         """
-        shown: set[str] = set()
+        validated: set[str] = set()
         for enforcement in enforcements:
-            if shown.isdisjoint(enforcement.mfa_method_ids):
-                shown.add(await self._satisfy_enforcement(enforcement, person, factors))
+            if validated.isdisjoint(enforcement.mfa_method_ids):
+                validated.add(await self._satisfy_enforcement(enforcement, person, factors))
 
     async def _satisfy_enforcement(self, enforcement: Enforcement, person: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
         for method_id in enforcement.mfa_method_ids:
             method = self._store.get_method(method_id)
-            given = None if method is None else factors.get(method.id, factors.get(method.name or method.id))
-            if method is None or given is None:
+            passcodes = None if method is None else factors.get(method.id, factors.get(method.name or method.id))
+            if method is None or passcodes is None:
                 continue
             try:
-                await self._validate_factor(method, person, get_passcode(given))
+                await self._validate_factor(method, person, get_passcode(passcodes))
             except FactorRejected as refusal:
                 reasons.append(str(refusal))
             except WebFailed as failure:
@@ -99,8 +99,8 @@ class MFAValidator:
         if not reasons:
             reasons = ["failed to find MFA credentials associated with any MFA method ID"]
         ids = " ".join(enforcement.mfa_method_ids)
-        told = format_multierror(*reasons, f"login MFA validation failed for methodID: [{ids}]")
-        raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {told}")
+        message = format_multierror(*reasons, f"login MFA validation failed for methodID: [{ids}]")
+        raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {message}")
 
     async def _validate_factor(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
         """Validate one second factor. Raise FactorRejected if it is rejected, or WebFailed if the service fails."""

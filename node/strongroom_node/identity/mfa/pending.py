@@ -68,7 +68,7 @@ class PendingLogins:
         self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, changes: dict[str, int]
     ) -> str:
         """Store a pending login and return its ID."""
-        made, now = random_uuid(), self._now()
+        request_id, now = random_uuid(), self._now()
         auth = {
             **msgspec.structs.asdict(login.token),
             **{name: getattr(login, name) for name in _KEPT},
@@ -83,10 +83,10 @@ class PendingLogins:
                 if int(due.partition("/")[0], 16) <= now * _MILLISECONDS:
                     tx.delete(records.DUE + due)
                     tx.delete(records.LOGIN + due.partition("/")[2])
-            tx.put(records.LOGIN + made, _encode(pending))
-            tx.put(_build_expiry_key(made, pending), b"")
+            tx.put(records.LOGIN + request_id, _encode(pending))
+            tx.put(_build_expiry_key(request_id, pending), b"")
         await tx.commit()
-        return made
+        return request_id
 
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""

@@ -45,21 +45,21 @@ class MFAStore:
         """
         with self.view.transaction() as tx:
             named = next((method for method in self._read_methods(tx) if name and method.name == name), None)
-            found = self._read_method(tx, method_id) if method_id else named
-            if method_id and (found is None or found.type != records.get_method_type(settings)):
+            existing = self._read_method(tx, method_id) if method_id else named
+            if method_id and (existing is None or existing.type != records.get_method_type(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
             if named is not None and (
-                found is None or found.id != named.id or found.type != records.get_method_type(settings)
+                existing is None or existing.id != named.id or existing.type != records.get_method_type(settings)
             ):
                 raise BadRequest("another MFA method has this name")
-            made = MFAMethod(
-                id=random_uuid() if found is None else found.id,
-                name=name or ("" if found is None else found.name),
+            updated = MFAMethod(
+                id=random_uuid() if existing is None else existing.id,
+                name=name or ("" if existing is None else existing.name),
                 settings=settings,
             )
-            tx.put(records.METHOD + made.id, records.encode(made))
+            tx.put(records.METHOD + updated.id, records.encode(updated))
         await tx.commit()
-        return made.id
+        return updated.id
 
     async def delete_method(self, method_id: str, kind: str) -> None:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
@@ -73,7 +73,7 @@ class MFAStore:
                     return
                 self._require_unused(tx, method_id)
                 more = any(
-                    tx.delete_tree(folder + method_id, _STEP) == _STEP for folder in (records.SECRET, records.ATTEMPTS)
+                    tx.delete_tree(prefix + method_id, _STEP) == _STEP for prefix in (records.SECRET, records.ATTEMPTS)
                 )
                 if not more:
                     tx.delete(records.METHOD + method_id)
@@ -81,16 +81,16 @@ class MFAStore:
 
     def _require_unused(self, tx: Transaction, method_id: str) -> None:
         for name in tx.list_page(records.ENFORCEMENT):
-            found = tx.get_checked(records.ENFORCEMENT + name, records.decode_enforcement)
-            if found is not None and method_id in found.mfa_method_ids:
-                raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {found.id}")
+            stored = tx.get_checked(records.ENFORCEMENT + name, records.decode_enforcement)
+            if stored is not None and method_id in stored.mfa_method_ids:
+                raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {stored.id}")
 
     def _read_method(self, tx: Transaction, method_id: str) -> MFAMethod | None:
         return tx.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
 
     def _read_methods(self, tx: Transaction) -> Iterable[MFAMethod]:
-        found = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD))
-        return (method for method in found if method is not None)
+        stored = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD))
+        return (method for method in stored if method is not None)
 
     # --- enforcements --------------------------------------------------------------------------------
 
@@ -109,8 +109,8 @@ class MFAStore:
             if any(self._read_method(tx, method_id) is None for method_id in enforcement.mfa_method_ids):
                 raise BadRequest("one of the provided method ids doesn't exist")
             before = tx.get_checked(path, records.decode_enforcement)
-            made = msgspec.structs.replace(enforcement, id=random_uuid() if before is None else before.id)
-            tx.put(path, records.encode(made))
+            updated = msgspec.structs.replace(enforcement, id=random_uuid() if before is None else before.id)
+            tx.put(path, records.encode(updated))
         await tx.commit()
 
     async def delete_enforcement(self, name: str) -> None:
@@ -144,36 +144,36 @@ class MFAStore:
 
     def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
-        own = tx.at(self.view)
-        for method_id in own.list_page(records.METHOD):
-            _delete_secret_and_attempts(own, method_id, entity_id)
+        mfa_tx = tx.at(self.view)
+        for method_id in mfa_tx.list_page(records.METHOD):
+            _delete_secret_and_attempts(mfa_tx, method_id, entity_id)
 
     def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
         """Move the source entity's secrets to the target entity, in the caller's transaction.
 
         If both have a secret for the same method, `keep_targets` retains the target's. Without it, raises BadRequest.
         """
-        own = tx.at(self.view)
-        for method_id in own.list_page(records.METHOD):
-            moved = own.get(f"{records.SECRET}{method_id}/{source_id}")
-            if moved is not None and own.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
+        mfa_tx = tx.at(self.view)
+        for method_id in mfa_tx.list_page(records.METHOD):
+            moved = mfa_tx.get(f"{records.SECRET}{method_id}/{source_id}")
+            if moved is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
                 if not keep_targets:
                     raise BadRequest(
                         f"both entities have a secret for MFA method {method_id}: 'force' keeps that of to_entity_id"
                     )
             elif moved is not None:
-                for folder in (records.SECRET, records.ATTEMPTS):
-                    record = own.get(f"{folder}{method_id}/{source_id}")
+                for prefix in (records.SECRET, records.ATTEMPTS):
+                    record = mfa_tx.get(f"{prefix}{method_id}/{source_id}")
                     if record is not None:
-                        own.put(f"{folder}{method_id}/{target_id}", record)
-            _delete_secret_and_attempts(own, method_id, source_id)
+                        mfa_tx.put(f"{prefix}{method_id}/{target_id}", record)
+            _delete_secret_and_attempts(mfa_tx, method_id, source_id)
 
-    def _read_records(self, folder: str, decode: Callable[[bytes], T]) -> list[T]:
-        found = (self.view.get_checked(folder + key, decode) for key in self.view.list_page(folder))
-        return [record for record in found if record is not None]
+    def _read_records(self, prefix: str, decode: Callable[[bytes], T]) -> list[T]:
+        stored = (self.view.get_checked(prefix + key, decode) for key in self.view.list_page(prefix))
+        return [record for record in stored if record is not None]
 
 
 def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:
-    for folder in (records.SECRET, records.ATTEMPTS):
-        if tx.get(f"{folder}{method_id}/{entity_id}") is not None:
-            tx.delete(f"{folder}{method_id}/{entity_id}")
+    for prefix in (records.SECRET, records.ATTEMPTS):
+        if tx.get(f"{prefix}{method_id}/{entity_id}") is not None:
+            tx.delete(f"{prefix}{method_id}/{entity_id}")

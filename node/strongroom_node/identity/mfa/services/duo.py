@@ -33,15 +33,15 @@ async def confirm(outside: ServiceEnvironment, settings: DuoSettings, caller: Se
         return  # Duo's policy lets this user bypass MFA
     if need != "auth":
         raise FactorRejected("Duo does not let this user log in, or does not know them yet")
-    asked = {**who, "ipaddr": caller.address}
+    parameters = {**who, "ipaddr": caller.address}
     if caller.passcode:
-        asked |= {"factor": "passcode", "passcode": caller.passcode}
+        parameters |= {"factor": "passcode", "passcode": caller.passcode}
     elif settings.use_passcode:
         raise FactorRejected("MFA credentials not supplied or incorrect")
     else:
-        asked |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
-    asked = {name: value for name, value in asked.items() if value}
-    result = get_nested(await _call_api(outside, settings, _AUTH, asked), "response", "result")
+        parameters |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
+    parameters = {name: value for name, value in parameters.items() if value}
+    result = get_nested(await _call_api(outside, settings, _AUTH, parameters), "response", "result")
     if result != "allow":
         raise FactorRejected("the login was not confirmed at Duo")
 

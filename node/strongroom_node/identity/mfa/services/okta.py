@@ -25,27 +25,27 @@ async def confirm(outside: ServiceEnvironment, settings: OktaSettings, caller: S
     """Send a push notification to the user's device and poll for the result."""
     user = await _fetch_user_id(outside, settings, caller.username)
     factors = await _call_api(outside, settings, "GET", f"users/{user}/factors")
-    factor = next((_quote_id(found) for found in factors if _is_push(found)), "") if isinstance(factors, list) else ""
+    factor = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
     if not factor:
         raise FactorRejected("this user has no device enrolled for Okta Verify push")
     verifying = f"users/{user}/factors/{factor}"
-    answer = await _call_api(outside, settings, "POST", f"{verifying}/verify")
+    response = await _call_api(outside, settings, "POST", f"{verifying}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
-    transaction = quote(str(get_nested(answer, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
+    transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
     until = outside.now() + CONFIRM_TIMEOUT_SECONDS
-    while (result := get_nested(answer, "factorResult")) == "WAITING" and transaction and outside.now() < until:
+    while (result := get_nested(response, "factorResult")) == "WAITING" and transaction and outside.now() < until:
         await outside.sleep(_POLL_SECONDS)
-        answer = await _call_api(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
+        response = await _call_api(outside, settings, "GET", f"{verifying}/transactions/{transaction}")
     if result != "SUCCESS":
         raise FactorRejected("the login was not confirmed at Okta")
 
 
 async def _fetch_user_id(outside: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
-    found = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
-    user = _quote_id(found)
+    item = await _call_api(outside, settings, "GET", f"users/{quote(username, safe='')}")
+    user = _quote_id(item)
     if not user:
         raise FactorRejected("Okta does not know this user")
-    email = str(get_nested(found, "profile", "email") or "")
+    email = str(get_nested(item, "profile", "email") or "")
     if settings.primary_email and email.lower() != username.lower():
         raise FactorRejected("this is not the user's primary email address")
     return user
@@ -58,15 +58,17 @@ async def _call_api(outside: ServiceEnvironment, settings: OktaSettings, method:
         "Accept": "application/json",
         "Content-Type": "application/json",
     }
-    answer = await outside.ask(method, url, headers=headers, body=json.dumps({}).encode() if method == "POST" else None)
-    return None if answer.status == _NOT_FOUND else require_success(answer)
+    response = await outside.ask(
+        method, url, headers=headers, body=json.dumps({}).encode() if method == "POST" else None
+    )
+    return None if response.status == _NOT_FOUND else require_success(response)
 
 
 def _is_push(factor: Any) -> bool:
-    wanted = {"factorType": "push", "provider": "OKTA", "status": "ACTIVE"}
-    return all(get_nested(factor, name) == value for name, value in wanted.items())
+    expected = {"factorType": "push", "provider": "OKTA", "status": "ACTIVE"}
+    return all(get_nested(factor, name) == value for name, value in expected.items())
 
 
-def _quote_id(found: Any) -> str:
+def _quote_id(item: Any) -> str:
     """Return the ID of an Okta object, percent-encoded for use in a URL path."""
-    return quote(str(get_nested(found, "id") or ""), safe="")
+    return quote(str(get_nested(item, "id") or ""), safe="")

@@ -29,25 +29,25 @@ _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=Fal
 
 async def confirm(outside: ServiceEnvironment, settings: PingIDSettings, caller: ServiceUser) -> None:
     """Request a confirmation on the user's device. PingID responds once the user has swiped."""
-    wanted = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
-    answer = await outside.ask(
+    request_body = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
+    response = await outside.ask(
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
-        body=sign_payload(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": wanted}),
+        body=sign_payload(settings, {"reqHeader": _build_request_header(outside, settings), "reqBody": request_body}),
         seconds=CONFIRM_TIMEOUT_SECONDS,
     )
-    if get_nested(verify_response(settings, answer.body), "responseBody", "errorId") != _SUCCESS:
+    if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS:
         raise FactorRejected("the login was not confirmed at PingID")
 
 
 def _build_request_header(outside: ServiceEnvironment, settings: PingIDSettings) -> dict[str, Any]:
-    moment = datetime.fromtimestamp(outside.now(), UTC)
+    now = datetime.fromtimestamp(outside.now(), UTC)
     return {
         "locale": "en",
         "orgAlias": settings.org_alias,
         "secretKey": settings.token,
-        "timestamp": moment.strftime("%Y-%m-%d %H:%M:%S.") + f"{moment.microsecond // 1000:03d}",
+        "timestamp": now.strftime("%Y-%m-%d %H:%M:%S.") + f"{now.microsecond // 1000:03d}",
         "version": _VERSION,
     }
 

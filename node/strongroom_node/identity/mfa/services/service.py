@@ -68,8 +68,8 @@ def get_nested(value: Any, *names: str) -> Any:
     return value
 
 
-def require_success(answer: WebResponse) -> Any:
+def require_success(response: WebResponse) -> Any:
     """Return the JSON body of a 2xx response. Raise WebFailed for any other response."""
-    if not 200 <= answer.status < 300:
-        raise WebFailed(f"the service responded with status {answer.status}")
-    return answer.json()
+    if not 200 <= response.status < 300:
+        raise WebFailed(f"the service responded with status {response.status}")
+    return response.json()
