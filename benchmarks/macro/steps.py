@@ -17,7 +17,7 @@ FUNCTIONS = {
     ("core/pipeline.py", "_count_use"): "token",
     ("core/pipeline.py", "_create_or_update"): "engine",
     ("core/pipeline.py", "_authorize"): "policy",
-    ("core/pipeline.py", "_engine"): "engine",
+    ("core/pipeline.py", "_call_engine"): "engine",
     ("core/pipeline.py", "_finish"): "lease, login, wrap",
     ("core/pipeline.py", "handle"): "pipeline itself",
 }

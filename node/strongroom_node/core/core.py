@@ -146,13 +146,13 @@ class Core:
     # --- unseal and seal
 
     async def _before_init(self) -> None:
-        await self.cluster.found()
+        await self.cluster.bootstrap()
 
     async def _on_unsealed(self) -> None:
         """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""
         self.parts.router.reopen()
-        await self.cluster.enter()
-        for name, loop in self.cluster.loops().items():
+        await self.cluster.on_unsealed()
+        for name, loop in self.cluster.get_unsealed_loops().items():
             self.background.start(name, loop)
         await self.activity.start()
         self.auditing.start_delivery()
@@ -183,7 +183,7 @@ class Core:
     async def _start_duties(self) -> None:
         """Create any missing initial records, then start the work that only the active node does."""
         parts = self.parts
-        await self.cluster.begin()
+        await self.cluster.on_became_active()
         await parts.tokens.ensure_keys()
         await write_initial_records(parts.mounts, parts.settings, self.config.cluster_name, self.now())
         await parts.policies.ensure_defaults()
@@ -195,7 +195,7 @@ class Core:
         self.duties.start("seal", self.keeper.maintain_seal_when_elected)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
-        for name, loop in self.cluster.duties().items():
+        for name, loop in self.cluster.get_active_loops().items():
             self.duties.start(name, loop)
 
     async def _stop_duties(self) -> None:
@@ -215,7 +215,7 @@ class Core:
         return {
             **self.parts.tokens.build_rotation_records(),
             **self.parts.wrapping.build_rotation_records(),
-            **await self.cluster.renewed(root_key),
+            **await self.cluster.distribute_root_key(root_key),
         }
 
     async def _send_audit_links(self, links: list[ReportedLink]) -> None:
@@ -276,7 +276,7 @@ class Core:
         """Return the body of `sys/leader`. Raises Sealed."""
         if self.keeper.is_sealed:
             raise Sealed
-        status = self.cluster.leader(format_micros(micros(self.active_since)))
+        status = self.cluster.get_leader_status(format_micros(micros(self.active_since)))
         if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
             status |= {"leader_address": "", "leader_cluster_address": ""}
         return status
@@ -290,4 +290,4 @@ class Core:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         self.parts.watchers.close(SEALED)
         await self._stop_drill()
-        return not self.parts.barrier.is_sealed and await self.cluster.hand_over()
+        return not self.parts.barrier.is_sealed and await self.cluster.transfer_leadership()

@@ -81,7 +81,7 @@ class ClusterEvents(Protocol):
 
 
 class RaftCluster:
-    """Owns a node's cluster components. Call `enter` after each unseal and `leave` before each seal.
+    """Owns a node's cluster components. Call `on_unsealed` after each unseal and `leave` before each seal.
 
     `origin` returns the metadata that identifies the source of a snapshot.
     """
@@ -126,10 +126,10 @@ class RaftCluster:
         folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, observer, now)
         self.restorer = SnapshotRestorer(
-            store, RaftRestoreTarget(store), self.membership, seal_facts, self.active_address
+            store, RaftRestoreTarget(store), self.membership, seal_facts, self.get_active_address
         )
         self.gateway = Gateway(
-            store.log, run, where, self._forward, self.active_address, cluster_id, store.traces, answers_again
+            store.log, run, where, self._forward, self.get_active_address, cluster_id, store.traces, answers_again
         )
         self._own = build_own_record(facts.api_address, facts.cluster_address, facts.version)
         self._judging: asyncio.TimerHandle | None = None
@@ -138,7 +138,7 @@ class RaftCluster:
 
     # --- lifecycle
 
-    async def found(self) -> None:
+    async def bootstrap(self) -> None:
         """Bootstrap a single-node cluster before initialization. Raises BadRequest if the node is in another one."""
         log = self.log
         if log.members.addresses and set(log.members.addresses) != {self.facts.node_id}:
@@ -148,7 +148,7 @@ class RaftCluster:
         await self.store.enter(None)
         await self._wait_if_sole_voter()
 
-    async def enter(self) -> None:
+    async def on_unsealed(self) -> None:
         """Start participating in the cluster after unsealing. Raises BadRequest if this node was removed."""
         if self.log.core.configuration.is_removed:
             raise BadRequest(REMOVED_MESSAGE)
@@ -184,7 +184,7 @@ class RaftCluster:
         self.auto_snapshots.close()
         self.restorer.close()
 
-    async def begin(self) -> None:
+    async def on_became_active(self) -> None:
         """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
         await self.authority.maintain(self._build_own_record())
         self._renew()
@@ -217,7 +217,7 @@ class RaftCluster:
             self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
-    async def heard(self, node_id: str, payload: bytes) -> None:
+    async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node."""
         self.statuses.record_echo(node_id, payload)
         await self.store_node_record(node_id, decode_echo(payload))
@@ -245,7 +245,7 @@ class RaftCluster:
             await self.membership.change(lambda now: now.with_learner(node_id, address))
             _log.info("member has another address", node_id=node_id, address=address)
 
-    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+    async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
             return ForwardedResponse({}, self.facts.cluster_address.encode())
@@ -316,12 +316,12 @@ class RaftCluster:
         """Return whether this node was removed, according to its own configuration or to its peers."""
         return self.log.core.configuration.is_removed or self.log.is_excluded
 
-    def active_address(self) -> str:
+    def get_active_address(self) -> str:
         """Return the active node's API address, or an empty string if it is unknown."""
         leader = self.log.leader
         return self.roster.find(leader).api_address if leader else ""
 
-    def leader(self, active_since: str) -> dict[str, Any]:
+    def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the response data of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
         return {
@@ -330,7 +330,7 @@ class RaftCluster:
             "raft_applied_index": self.log.applied_index,
         }
 
-    def nodes(self) -> list[dict[str, Any]]:
+    def list_nodes(self) -> list[dict[str, Any]]:
         """Return the members for `sys/ha-status`. Only the active node knows the time of each one's last echo."""
         told = []
         for node_id, address in sorted(self.log.members.addresses.items()):
@@ -354,7 +354,7 @@ class RaftCluster:
             disk_free_bytes=measure_free_bytes(self.store.folder),
         )
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node is or will be the leader."""
         if self.log.is_active:
             return await self.log.transfer_leadership()

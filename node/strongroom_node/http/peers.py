@@ -58,7 +58,7 @@ class PeerRequests:
         if peers is None or gateway is None:
             raise ForwardRejected("this node has no cluster")
         if forwarded.header.get(KIND) in KINDS_FOR_ALL_MEMBERS:
-            return await peers.answer(forwarded)
+            return await peers.handle_peer_message(forwarded)
         if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
             keeper = core.keeper
             return await seal_peers.handle_peer_request(
@@ -100,7 +100,7 @@ class PeerRequests:
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)
             case "echo":
-                await peers.heard(forwarded.peer, forwarded.payload)
+                await peers.handle_echo(forwarded.peer, forwarded.payload)
                 return EncodedResponse(204)
             case "audit":
                 await self._core.auditing.anchors.handle_peer_links(forwarded.peer, forwarded.payload)

@@ -113,7 +113,7 @@ class ServerNode:
             self._runtime.readings,
             lambda: collect_certificate_metrics(self.listeners),
         ]
-        self.core.cluster.watch(self.metrics)
+        self.core.cluster.register_metrics(self.metrics)
         register_audit_metrics(self.core.auditing, self.metrics)
 
     def _build_host(self, board: NodeSharedMemory | None) -> HostServices:

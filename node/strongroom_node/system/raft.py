@@ -38,7 +38,7 @@ async def read_configuration(engine: "SystemEngine", _request: Request) -> Respo
 
 async def read_ha_status(engine: "SystemEngine", _request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
-    return Response(data={"nodes": engine.core.cluster.nodes()}, flat=True)
+    return Response(data={"nodes": engine.core.cluster.list_nodes()}, flat=True)
 
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:

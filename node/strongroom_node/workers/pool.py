@@ -50,7 +50,7 @@ class WorkerPool:
         self._processes: list[WorkerProcess] = []
         self._dealt = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        core.cluster.when_changed(self._publish_standing)
+        core.cluster.add_change_listener(self._publish_standing)
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""

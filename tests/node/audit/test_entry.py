@@ -51,7 +51,7 @@ def test_the_nonce_of_an_instance_is_hidden():
 
 
 def test_the_shape_is_vaults():
-    hashed = Hasher(b"salt").text
+    hashed = Hasher(b"salt").hash_text
     request, response = entries(asked(), Response(data={"a": "b", "n": 1, "at": TIME, "none": None}))
     assert request == {
         "time": TIME,

@@ -32,7 +32,7 @@ async def cluster(tmp_path):
         now=lambda: 1.0,
         autopilot_seconds=1.0,
     )
-    await cluster.found()
+    await cluster.bootstrap()
     await store.barrier.keyring.initialize(ROOT_KEY)
     store.barrier.unseal(ROOT_KEY)
     await cluster.membership.change(lambda members: members.with_learner("n1", "127.0.0.1:3"))

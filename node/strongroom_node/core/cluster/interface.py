@@ -19,11 +19,11 @@ Loop = Callable[[], Coroutine[Any, Any, None]]
 class PeerHandlers(Protocol):
     """Handlers for messages from other nodes, other than forwarded client requests."""
 
-    async def heard(self, node_id: str, payload: bytes) -> None:
+    async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Record another node's echo on the active node. Raises BadRequest."""
         ...
 
-    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+    async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
         ...
 
@@ -50,7 +50,7 @@ class SnapshotServices(Protocol):
 class ClusterBackend(Protocol):
     """A core's view of its cluster, created by its storage as listed in `storages/registry.py`.
 
-    `enter` is called after each unseal, and `leave` before each seal.
+    `on_unsealed` is called after each unseal, and `leave` before each seal.
     """
 
     @property
@@ -98,23 +98,23 @@ class ClusterBackend(Protocol):
         """Return whether this node is unable to confirm that its state is current."""
         ...
 
-    def loops(self) -> Mapping[str, Loop]:
+    def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return the named loops that run while the node is unsealed."""
         ...
 
-    def duties(self) -> Mapping[str, Loop]:
+    def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the named loops that run while this node is active."""
         ...
 
-    async def found(self) -> None:
+    async def bootstrap(self) -> None:
         """Bootstrap a cluster of this node, before it has any key. Raises BadRequest if it already belongs to one."""
         ...
 
-    async def enter(self) -> None:
+    async def on_unsealed(self) -> None:
         """Start participating in the cluster after an unseal. Raises BadRequest or Unavailable."""
         ...
 
-    async def begin(self) -> None:
+    async def on_became_active(self) -> None:
         """Prepare a newly active node, before its duties start."""
         ...
 
@@ -126,7 +126,7 @@ class ClusterBackend(Protocol):
         """Stop the threads after the node has left for the last time."""
         ...
 
-    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+    async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other nodes, and return the records to commit when it takes effect."""
         ...
 
@@ -134,7 +134,7 @@ class ClusterBackend(Protocol):
         """Return every other node by its id, whether or not it is reachable."""
         ...
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         ...
 
@@ -142,19 +142,19 @@ class ClusterBackend(Protocol):
         """Step down as the active node, if another node can take over."""
         ...
 
-    def leader(self, active_since: str) -> dict[str, Any]:
+    def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the body of `sys/leader`."""
         ...
 
-    def nodes(self) -> list[dict[str, Any]]:
+    def list_nodes(self) -> list[dict[str, Any]]:
         """Return all nodes, for `sys/ha-status`."""
         ...
 
-    def when_changed(self, listener: Callable[[], None]) -> None:
+    def add_change_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever `is_alone` may have changed or the full state may have been replaced."""
         ...
 
-    def watch(self, metrics: Metrics) -> None:
+    def register_metrics(self, metrics: Metrics) -> None:
         """Register the cluster's metrics."""
         ...
 
@@ -174,21 +174,21 @@ class StandaloneBackend:
     def __init__(self, _core: object) -> None:
         """Ignore the core, which a standalone node does not need here."""
 
-    def loops(self) -> Mapping[str, Loop]:
+    def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return no loops."""
         return {}
 
-    duties = loops
+    get_active_loops = get_unsealed_loops
 
-    async def found(self) -> None:
+    async def bootstrap(self) -> None:
         """Do nothing: there is no cluster."""
 
-    enter = begin = leave = step_down = found
+    on_unsealed = on_became_active = leave = step_down = bootstrap
 
     def close(self) -> None:
         """Do nothing: there are no threads."""
 
-    async def renewed(self, _root_key: bytes) -> Mapping[str, bytes | None]:
+    async def distribute_root_key(self, _root_key: bytes) -> Mapping[str, bytes | None]:
         """Return no records: no other node holds the root key."""
         return {}
 
@@ -196,11 +196,11 @@ class StandaloneBackend:
         """Return no peers: there is no other node."""
         return {}
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Return False: no other node can take over."""
         return False
 
-    def leader(self, _active_since: str) -> dict[str, Any]:
+    def get_leader_status(self, _active_since: str) -> dict[str, Any]:
         """Return Vault's response for a storage without high availability."""
         return {
             "ha_enabled": False,
@@ -212,12 +212,12 @@ class StandaloneBackend:
             "performance_standby_last_remote_wal": 0,
         }
 
-    def nodes(self) -> list[dict[str, Any]]:
+    def list_nodes(self) -> list[dict[str, Any]]:
         """Return no nodes, as Vault does."""
         return []
 
-    def when_changed(self, _listener: Callable[[], None]) -> None:
+    def add_change_listener(self, _listener: Callable[[], None]) -> None:
         """Ignore the listener: nothing ever changes."""
 
-    def watch(self, _metrics: Metrics) -> None:
+    def register_metrics(self, _metrics: Metrics) -> None:
         """Register no metrics."""

@@ -76,7 +76,7 @@ class PostgresqlBackend:
             core.pipeline.handle,
             parts.router.select_node,
             store.forward,
-            self.active_address,
+            self.get_active_address,
             parts.settings.cluster_id,
             store.traces,
             parts.router.is_replayable,
@@ -84,7 +84,7 @@ class PostgresqlBackend:
         self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
         folders = AllowedDirectories(store.folder, config.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
-        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.custody, self.active_address)
+        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.custody, self.get_active_address)
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
@@ -102,7 +102,7 @@ class PostgresqlBackend:
 
     # --- lifecycle
 
-    async def found(self) -> None:
+    async def bootstrap(self) -> None:
         """Acquire leadership so that keys can be written. Raises BadRequest if another node is initializing."""
         self._compete_for_leadership()
         await self._wait_until(lambda: self.log.is_active)
@@ -128,7 +128,7 @@ class PostgresqlBackend:
         if self._lock is not None:
             await self._lock.stop()
 
-    async def enter(self) -> None:
+    async def on_unsealed(self) -> None:
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
         if self._founding is not None:
             self._founding.cancel()
@@ -159,14 +159,14 @@ class PostgresqlBackend:
         self.auto_snapshots.close()
         self.restorer.close()
 
-    async def begin(self) -> None:
+    async def on_became_active(self) -> None:
         """Create certificates if there are none, and record this node in the roster."""
         await self.authority.maintain(self._build_echo())
         self._certificate.renew()
         self.roster.reset_echo_times()
         await self.roster.store_record(self.node_id, self.authority.add_trust_report(self._own))
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node took over."""
         return await self.log.transfer_leadership()
 
@@ -194,18 +194,18 @@ class PostgresqlBackend:
         }
         return Standbys(addresses, required=1)
 
-    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+    async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other nodes, and return the records to commit with it."""
         await self.succession.distribute(root_key)
         return self.authority.build_rotated_record()
 
     # --- background loops
 
-    def loops(self) -> Mapping[str, Loop]:
+    def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {"cluster": self._send_echoes, "succession": self.succession.run, "readiness": self._readiness.run}
 
-    def duties(self) -> Mapping[str, Loop]:
+    def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
         return {"roster": self._prune_roster, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
 
@@ -287,7 +287,7 @@ class PostgresqlBackend:
 
     # --- other nodes
 
-    async def heard(self, node_id: str, payload: bytes) -> None:
+    async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Record another node's echo on the active node, except during a restore, which would discard it."""
         self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
@@ -301,7 +301,7 @@ class PostgresqlBackend:
             return
         await self.roster.store_record(node_id, echo)
 
-    async def answer(self, request: ForwardedRequest) -> ForwardedResponse:
+    async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
         if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
             return ForwardedResponse({}, self._own.cluster_address.encode())
@@ -314,16 +314,16 @@ class PostgresqlBackend:
         """Return whether this node is unable to confirm that its state is current."""
         return self._readiness.is_failing
 
-    def active_address(self) -> str:
+    def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is cut off."""
         return self.roster.find(self.log.leader).api_address if self.log.leader and not self.are_reads_failing else ""
 
-    def leader(self, active_since: str) -> dict[str, Any]:
+    def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the body of `sys/leader`."""
         record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
         return format_leader(record, active_since, is_self=self.log.is_active)
 
-    def nodes(self) -> list[dict[str, Any]]:
+    def list_nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         descriptions = []
         for node_id, record in sorted(self.roster.all().items()):
@@ -341,11 +341,11 @@ class PostgresqlBackend:
             disk_free_bytes=measure_free_bytes(self.store.folder),
         )
 
-    def when_changed(self, listener: Callable[[], None]) -> None:
+    def add_change_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the full state may have been replaced."""
         self.store.on_replaced.append(listener)
 
-    def watch(self, metrics: Metrics) -> None:
+    def register_metrics(self, metrics: Metrics) -> None:
         """Register the cluster's metrics, under the same names as with Raft."""
         metrics.watched += [
             ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),

@@ -62,9 +62,9 @@ class RaftBackend(RaftCluster):
         """Return whether this node is unable to confirm that its state is current."""
         return self._readiness.is_failing
 
-    def active_address(self) -> str:
+    def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is cut off."""
-        return "" if self.are_reads_failing else super().active_address()
+        return "" if self.are_reads_failing else super().get_active_address()
 
     def list_standbys(self) -> Standbys:
         """List the other voters. They must form a quorum without this node."""
@@ -73,11 +73,11 @@ class RaftBackend(RaftCluster):
         unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
         return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
 
-    def loops(self) -> Mapping[str, Loop]:
+    def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
         return {"cluster": self.run_maintenance, "readiness": self._readiness.run}
 
-    def duties(self) -> Mapping[str, Loop]:
+    def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the loops that run autopilot and take automated snapshots."""
         return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
 
@@ -89,7 +89,7 @@ class RaftBackend(RaftCluster):
             if node_id != self.node_id
         }
 
-    async def renewed(self, root_key: bytes) -> Mapping[str, bytes | None]:
+    async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other members, and return the records to commit with it.
 
         Raises Unavailable if too few members are reachable; the root key is then not replaced.
@@ -97,11 +97,11 @@ class RaftBackend(RaftCluster):
         await self.succession.distribute(root_key)
         return self.authority.build_rotated_record()
 
-    def when_changed(self, listener: Callable[[], None]) -> None:
+    def add_change_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the membership may have changed or the full state may have been replaced."""
         self.log.after_apply(lambda _index: listener())
         self.store.on_replaced.append(listener)
 
-    def watch(self, metrics: Metrics) -> None:
+    def register_metrics(self, metrics: Metrics) -> None:
         """Register the metrics of consensus, the journal, peer connections and forwarding."""
         register_raft_metrics(self, lambda: self._core.is_active, metrics)
