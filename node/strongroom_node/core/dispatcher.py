@@ -78,7 +78,7 @@ class RequestDispatcher:
             raise
         finally:
             CURRENT_WRITES.reset(before)
-            request.has_effect = request.has_effect or not changes.is_nothing
+            request.has_effect = request.has_effect or not changes.has_no_effect
         if changes.basis is not None:
             await changes.wait_for_seen_writes()
         return response

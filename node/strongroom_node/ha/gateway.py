@@ -192,7 +192,7 @@ class Gateway:
             raise
         finally:
             CURRENT_WRITES.reset(before)
-            request.has_effect = request.has_effect or not changes.is_nothing
+            request.has_effect = request.has_effect or not changes.has_no_effect
         if lead or changes.basis is not None:
             await self._confirm_response(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
