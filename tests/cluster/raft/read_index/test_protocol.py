@@ -27,10 +27,10 @@ def test_a_read_asks_as_few_followers_as_decide_with_the_leader_and_one_proof_at
     first = elected(world)
     world.run_for(0.1)
     seen, answers = rounds_of(first, world), []
-    first.read(answers.append)
+    first.request_read_index(answers.append)
     first.pump()
     assert sorted(map(len, seen.values())) == [0, 1]
-    first.read(answers.append)
+    first.request_read_index(answers.append)
     first.pump()
     assert sorted(map(len, seen.values())) == [0, 1]  # it waits for the answer, and shares the next proof
     assert world.run_for(0.04, lambda: len(answers) == 2)
@@ -42,7 +42,7 @@ def test_a_read_whose_witness_is_silent_is_proved_by_the_next_heartbeat() -> Non
     first = elected(world)
     world.run_for(0.1)
     seen, answers = rounds_of(first, world), []
-    first.read(answers.append)
+    first.request_read_index(answers.append)
     first.pump()
     (witness,) = [name for name, rounds in seen.items() if rounds]
     world._cut = {(witness, first.name), (first.name, witness)}
@@ -55,7 +55,7 @@ def test_five_voters_need_two_witnesses() -> None:
     first = elected(world)
     world.run_for(0.1)
     seen = rounds_of(first, world)
-    first.read([].append)
+    first.request_read_index([].append)
     first.pump()
     assert sorted(map(len, seen.values())) == [0, 0, 1, 1]
 
