@@ -77,7 +77,7 @@ class GroupCommit:
     def admit(self) -> None:
         """Raise NotActive, LogBusy, LogFull or LogFailed if a write could not be queued now."""
         if self._failure is not None:
-            raise LogFailed("the log has failed; this node takes no more writes") from self._failure
+            raise LogFailed("the log has failed; this node accepts no more writes") from self._failure
         if not self._log.is_active:
             raise NotActive("this node is not active")
         if self._log.is_full:
@@ -99,7 +99,7 @@ class GroupCommit:
             if changes.request:
                 operations = [*operations, build_request_tag(changes.request, len(operations))]
         if self._failure is not None:
-            ticket.fail(LogFailed("the log has failed; this node takes no more writes"))
+            ticket.fail(LogFailed("the log has failed; this node accepts no more writes"))
             return ticket
         size = sum([len(key) + len(payload) if payload else len(key) for key, payload in operations])
         self._queue.append(_QueuedWrite(operations, size, ticket))
@@ -208,7 +208,7 @@ class GroupCommit:
         while self._queue:
             _fail_write(
                 self._queue.popleft(),
-                self._build_rejection(refusal, "a write before this one was refused or lost"),
+                self._build_rejection(refusal, "an earlier write was rejected or lost"),
                 error,
             )
         self._queued_bytes = 0

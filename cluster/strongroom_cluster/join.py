@@ -126,10 +126,10 @@ def require_replaceable(
     old = voters.pop(node_id, None)
     if old is None or old.silence_seconds < absent_seconds:
         raise JoinRejected(
-            "a node of this id votes in the cluster, and answered a moment ago; stop it or remove it first"
+            "a voter with this node ID is in the cluster and responded recently; stop it or remove it first"
         )
     if sum(peer.silence_seconds < present_seconds for peer in voters.values()) <= len(voters) // 2:
-        raise JoinRejected("a node of this id votes in the cluster, and too few others answer to decide without it")
+        raise JoinRejected("a voter with this node ID is in the cluster, and there is no quorum without it")
 
 
 def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterable[PeerStatus] = ()) -> None:
@@ -183,15 +183,15 @@ class JoinChallenger:
         validate_address(candidate.address)
         opened = self._decrypt_own_challenge(challenge)
         if opened is None:
-            raise JoinRejected("the challenge is not one of this node, or too old: ask for another")
+            raise JoinRejected("the challenge has expired or was not issued by this node: request a new one")
         nonce, node_id, end = opened
         if not hmac.compare_digest(proof, _proof(nonce, candidate)) or node_id != candidate.node_id:
-            raise JoinRejected("the answer to the challenge is wrong: the node has another seal")
+            raise JoinRejected("the challenge response is invalid: the node has a different seal")
         if now >= end:
-            raise JoinRejected("the challenge is too old: ask for another")
+            raise JoinRejected("the challenge has expired: request a new one")
         self._answered = {known: until for known, until in self._answered.items() if until > now}
         if nonce in self._answered:
-            raise JoinRejected("the challenge has been answered already: ask for another")
+            raise JoinRejected("the challenge was already used: request a new one")
         if len(self._answered) >= SOLVED_CHALLENGES_MAX:
             raise JoinRejected("too many nodes join at once: try again in a minute")
         self._answered[nonce] = end
@@ -236,7 +236,7 @@ def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCand
             AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE)), challenge
         )
     except FrameInvalid:
-        raise JoinFailed("the challenge was made by a cluster with another seal") from None
+        raise JoinFailed("the challenge was issued by a cluster with a different seal") from None
     if node_id != candidate.node_id:
         raise JoinFailed("the challenge is for another node")
     return _proof(nonce, candidate)

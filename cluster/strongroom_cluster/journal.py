@@ -211,7 +211,7 @@ class FileJournal:
             header = record.decode_header(buffer, at)
             data = None if header is None else record.read_data(buffer, at, header)
             if header is None or data is None or header.index != index:
-                raise self._build_damage_error(segment.path, at, index, "is damaged")
+                raise self._build_damage_error(segment.path, at, index, "is corrupt")
             if index > after:
                 yield JournalEntry(index, header.term, data)
             at += header.record_bytes
@@ -369,10 +369,10 @@ class FileJournal:
             self.last_index = header.index
             at += header.record_bytes
         if state is record.RecordState.DAMAGED or (state is record.RecordState.TORN and not is_last):
-            raise self._build_damage_error(path, at, self.last_index + 1, "is damaged")
+            raise self._build_damage_error(path, at, self.last_index + 1, "is corrupt")
         witness = record.find_witness(buffer, at, self.last_index + 1)
         if witness is not None:
-            what = f"is damaged (a good record with index {witness[1].index} follows at {witness[0]})"
+            what = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
             raise self._build_damage_error(path, at, self.last_index + 1, what)
         size = len(buffer)
         if len(buffer.rstrip(b"\x00")) > at:

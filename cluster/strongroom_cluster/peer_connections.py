@@ -122,7 +122,7 @@ class PeerConnections:
     ) -> ForwardedResponse:
         """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
-            raise ForwardRejected("this node does not take part in its cluster")
+            raise ForwardRejected("this node is not participating in its cluster")
         if not self._audible.is_set():
             raise ForwardRejected("this node is silent for a drill")
         return await self._outgoing.forward(peer, address, header, payload, patience_seconds)

@@ -69,7 +69,7 @@ def choose_store_source(
     return StoreSource.JOURNAL
 
 
-_ADVICE: Final = "restore the whole storage folder from a copy, or restore a snapshot into an empty folder"
+_ADVICE: Final = "restore the storage directory from a backup, or restore a snapshot into an empty directory"
 
 
 class StoreDirectory:

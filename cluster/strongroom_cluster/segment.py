@@ -22,8 +22,8 @@ HEADER_BYTES: Final = _HEAD.size + _CRC.size
 
 # The advice to operators in errors about corruption.
 CORRUPTION_ADVICE: Final = (
-    "acknowledged writes may be lost, so the node does not start; restore the file, or the whole storage folder from a"
-    " snapshot, or let the node rejoin its cluster with an empty folder"
+    "acknowledged writes may be lost, so the node does not start; restore the file, or the storage directory from a"
+    " snapshot, or let the node rejoin its cluster with an empty directory"
 )
 
 
@@ -55,14 +55,14 @@ def read_first_index(path: Path, buffer: bytes) -> int:
         if magic == MAGIC and version == FORMAT and path.stem == f"{first:020d}":
             return int(first)
     raise JournalCorrupt(
-        f"{path}: the head of the segment, at offset 0, is damaged or of another format: {CORRUPTION_ADVICE}"
+        f"{path}: the segment header at offset 0 is corrupt or has another format: {CORRUPTION_ADVICE}"
     )
 
 
 def parse_name_index(path: Path) -> int:
     """Parse the index in a segment's file name. Raises JournalCorrupt for an invalid name."""
     if not (path.stem.isascii() and path.stem.isdecimal()):
-        raise JournalCorrupt(f"{path} is not a segment of the journal; move it away")
+        raise JournalCorrupt(f"{path} is not a journal segment; move it out of the directory")
     return int(path.stem)
 
 

@@ -168,7 +168,7 @@ def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
         if journal.last_index < applied:
             raise StoreCorrupt(
                 f"{folder.journal} ends at {journal.last_index}, but {folder.live} has applied {applied}: files are"
-                " missing; restore the whole storage folder from a copy, or restore a snapshot into an empty folder"
+                " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
             )
         folder.write_marker(is_clean=False)
         undo.pop_all()

@@ -62,7 +62,7 @@ def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ())
         draft = path / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
         if others := sorted(entry.name for entry in path.iterdir() if entry.name not in _EMPTY):
-            raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; name an empty folder")
+            raise TransferRejected(f"{path} is not empty: it has {', '.join(others[:5])}; specify an empty directory")
         live, checkpoint = draft / "store", draft / f"{CHECKPOINT_PREFIX}{state.at:020d}"
         for made in (live, checkpoint):
             made.mkdir(mode=0o700, parents=True)

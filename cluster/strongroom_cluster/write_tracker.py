@@ -56,7 +56,7 @@ class RequestWrites:
         if self.basis is not None and self.basis.error is not None:
             raise NotActive("what this request has seen never happened")
         if self.request and self.is_over():
-            raise NotActive("the node that has sent this request looks elsewhere by now")
+            raise NotActive("the node that forwarded this request has since switched to another leader")
         if not newest.is_settled:
             self.basis = newest
 
@@ -72,10 +72,10 @@ class RequestWrites:
             await self.basis
         except StorageError as error:
             if not self.has_no_effect:
-                raise CommitUnknown("a write that this request rests on was refused or lost") from error
+                raise CommitUnknown("a write that this request depends on was rejected or lost") from error
             if isinstance(error, LogFull):
                 raise
-            raise NotActive("a write that this answer rests on was refused or lost") from error
+            raise NotActive("a write that this response depends on was rejected or lost") from error
 
     def _record_outcome(self, ticket: WriteFuture) -> None:
         self.pending -= 1

@@ -61,7 +61,7 @@ def encode_value_key(path: str) -> bytes:
     """Return the storage key for an encrypted value. Raises KeyInvalid or KeyTooLong."""
     key = encode_key(path)
     if is_bootstrap(key):
-        raise KeyInvalid("this key is kept for records that are readable while sealed")
+        raise KeyInvalid("this key is reserved for records that are readable while sealed")
     return key
 
 

@@ -35,7 +35,7 @@ class StorageView:
 
     def __init__(self, barrier: "Barrier", prefix: str) -> None:
         if prefix and not prefix.endswith("/"):
-            raise ValueError("the prefix of a view ends with a slash")
+            raise ValueError("the prefix of a view must end with a slash")
         self.prefix = prefix
         self._barrier = barrier
         self._backend = barrier.backend

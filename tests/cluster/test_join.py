@@ -53,10 +53,10 @@ def test_a_holder_of_the_join_key_comes_in(challenger: JoinChallenger) -> None:
 
 def test_another_key_neither_answers_nor_opens(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    with pytest.raises(JoinFailed, match="another seal"):
+    with pytest.raises(JoinFailed, match="different seal"):
         solve_challenge(OTHER, challenge, NEW)
     theirs = JoinChallenger(OTHER).issue_challenge("n4", 100.0)
-    with pytest.raises(JoinRejected, match="not one of this node"):
+    with pytest.raises(JoinRejected, match="not issued by this node"):
         challenger.verify_proof(theirs, solve_challenge(OTHER, theirs, NEW), NEW, 101.0)
     sealed = challenger.seal_grant(challenge, NEW, CREDENTIALS, MEMBERS)
     with pytest.raises(JoinFailed):
@@ -81,7 +81,7 @@ def test_a_wrong_answer_does_not_spoil_the_right_one(challenger: JoinChallenger)
 
 def test_a_challenge_expires(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    with pytest.raises(JoinRejected, match="too old"):
+    with pytest.raises(JoinRejected, match="has expired"):
         challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 100.0 + CHALLENGE_TTL_SECONDS)
 
 
@@ -111,7 +111,7 @@ def test_another_node_or_a_restarted_one_does_not_take_it(challenger: JoinChalle
     proof = solve_challenge(KEY, challenge, NEW)
     restarted = JoinChallenger(KEY)
     restarted.issue_challenge("n4", 100.0)
-    with pytest.raises(JoinRejected, match="not one of this node"):
+    with pytest.raises(JoinRejected, match="not issued by this node"):
         restarted.verify_proof(challenge, proof, NEW, 101.0)
 
 
@@ -270,10 +270,10 @@ def seen(*silences: float) -> list[PeerStatus]:
     [
         ((6.0, 0.1), ""),
         ((6.0, 0.1, 0.1, 30.0), ""),
-        ((0.1, 0.1), "answered a moment ago"),
-        ((4.0, 0.1), "answered a moment ago"),
-        ((6.0, 3.0), "too few others"),
-        ((6.0, 0.1, 30.0, 30.0), "too few others"),
+        ((0.1, 0.1), "responded recently"),
+        ((4.0, 0.1), "responded recently"),
+        ((6.0, 3.0), "no quorum without it"),
+        ((6.0, 0.1, 30.0, 30.0), "no quorum without it"),
     ],
 )
 def test_a_voter_gives_way_to_an_emptied_node_of_its_name(silences: tuple[float, ...], reason: str) -> None:
@@ -285,7 +285,7 @@ def test_a_voter_gives_way_to_an_emptied_node_of_its_name(silences: tuple[float,
     else:
         with pytest.raises(JoinRejected, match=reason):
             require_admissible(members, candidate, peers)
-    with pytest.raises(JoinRejected, match="answered a moment ago"):
+    with pytest.raises(JoinRejected, match="responded recently"):
         require_admissible(members, replace(candidate, node_id="n0"), peers)  # the active node itself
 
 

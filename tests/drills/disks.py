@@ -54,7 +54,7 @@ async def torn_log(drill: Drill) -> None:
             said = str(error)
         else:
             raise AssertionError("a node started with a damaged log")
-        if "is damaged" not in said or "Traceback" in said:
+        if "is corrupt" not in said or "Traceback" in said:
             raise AssertionError(f"a damaged log is not told in words: {said[-800:]}")
         await asyncio.to_thread(
             cluster.root, await drill.leader(), "POST", "sys/storage/raft/remove-peer", {"server_id": victim.name}

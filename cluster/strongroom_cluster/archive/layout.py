@@ -131,7 +131,7 @@ def decode_meta(data: bytes) -> Mapping[str, Any]:
     if type(version) is not int or not OLDEST_FORMAT <= version <= LATEST_FORMAT:
         raise ArchiveInvalid(
             f"the snapshot is not one of version {OLDEST_FORMAT} to {LATEST_FORMAT}: "
-            "it was made by another program, or a newer one"
+            "it was created by another program or a newer version"
         )
     if not all(_is_count(meta.get(name)) for name in ("index", "term", "size")):
         raise ArchiveInvalid(f"{META_FILE} lacks something")
@@ -152,7 +152,7 @@ def verify_sums(sums: bytes, digests: Mapping[str, str]) -> None:
     lines = sums.decode("ascii", "replace").splitlines()
     found = [(match[2], match[1]) for line in lines if (match := _SUM_LINE.fullmatch(line)) is not None]
     if len(found) != len(lines) or sorted(found) != sorted(digests.items()):
-        raise ArchiveInvalid(f"the snapshot is damaged: its content does not match {SUMS_FILE}")
+        raise ArchiveInvalid(f"the snapshot is corrupt: its content does not match {SUMS_FILE}")
 
 
 class SumsSealer:

@@ -48,7 +48,7 @@ class ArchiveReader:
             try:
                 plain = self._inflate.decompress(data, _INFLATED_BYTES)
             except zlib.error as error:
-                raise ArchiveInvalid("the snapshot is damaged, or none: it does not decompress") from error
+                raise ArchiveInvalid("the file is corrupt or not a snapshot: it cannot be decompressed") from error
             data = self._inflate.unconsumed_tail
             if self._inflate.unused_data:
                 raise ArchiveInvalid("something follows the end of the snapshot")
@@ -70,7 +70,7 @@ class ArchiveReader:
     def finish(self) -> ArchiveContents:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""
         if not (self._inflate.eof and self._tar.is_complete):
-            raise ArchiveInvalid("the snapshot is cut short")
+            raise ArchiveInvalid("the snapshot is truncated")
         sums = bytes(self._files[layout.SUMS_FILE])
         layout.verify_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
         meta = layout.decode_meta(bytes(self._files[layout.META_FILE]))

@@ -26,7 +26,7 @@ _MAGIC: Final = slice(257, 262)
 _PREFIX: Final = slice(345, 500)
 _BASE_256: Final = 0x80
 _DIGITS: Final = re.compile(rb"[0-7]+")
-_DAMAGED: Final = "this is no snapshot, or it is damaged: the tar in it is wrong"
+_DAMAGED: Final = "the file is corrupt or not a snapshot: its tar structure is invalid"
 
 
 class ArchiveInvalid(ClusterError):

@@ -98,12 +98,14 @@ def unpack_archive(
     if contents.format > present.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
-        raise ArchiveInvalid(f"{layout.STATE_FILE} is cut short, or of another moment than {layout.META_FILE} says")
+        raise ArchiveInvalid(
+            f"{layout.STATE_FILE} is truncated, or its index or term differs from {layout.META_FILE} says"
+        )
     keyring = _decrypt_keyring(draft.store.get, present.root_key)
     if keyring is None and not is_forced:
-        raise ArchiveKeysMismatch("the snapshot was made under other keys")
+        raise ArchiveKeysMismatch("the snapshot was created with different keys")
     if not is_forced and not layout.is_sealed_by(present.root_key, contents.sums, contents.sealed):
-        raise ArchiveInvalid("the snapshot was changed by somebody without its keys: the seal of its sums is wrong")
+        raise ArchiveInvalid("the snapshot was modified without its keys: the MAC of its checksums is invalid")
     judge(draft.store.get)
     if keyring is not None:
         _add_carried_records(draft, keyring, present)
@@ -122,7 +124,7 @@ def _stage_records(parser: SnapshotParser, draft: StageDraft, present: RestoreCo
     for key, record in parser.feed(data):
         if key.startswith(RESERVED):
             if key not in _COUNTERS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _COUNT_MAX:
-                raise ArchiveInvalid("the snapshot holds what this program does not know: it was made by a newer one")
+                raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
             kept.append((key, record))
             continue
         if len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
@@ -143,7 +145,7 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
     """Return the archive's keyring, or None if the root key does not decrypt it. Raises ArchiveInvalid."""
     record = get(KEYRING_KEY)
     if record is None or record[FLAGS_OFFSET] != FLAGS_ROOT:
-        raise ArchiveInvalid("the snapshot holds no keyring: nobody could ever open it")
+        raise ArchiveInvalid("the snapshot has no keyring, so it could never be unsealed")
     try:
         return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])
     except FrameInvalid:

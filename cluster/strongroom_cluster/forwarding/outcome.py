@@ -38,4 +38,4 @@ ForwardHandler = Callable[[ForwardedRequest], Awaitable[ForwardedResponse]]
 
 async def reject_request(_request: ForwardedRequest) -> ForwardedResponse:
     """Reject every request. This is the `ForwardHandler` of a store that has no real one yet."""
-    raise ForwardRejected("this node answers nothing yet")
+    raise ForwardRejected("this node is not serving requests yet")

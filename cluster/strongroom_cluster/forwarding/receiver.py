@@ -185,7 +185,7 @@ class _ReceiverLink(ForwardLink):
                 if task is not None:
                     task.cancel()
             case _:
-                raise ForwardFrameInvalid("only answers are sent this way")
+                raise ForwardFrameInvalid("received a response frame on a connection for requests")
 
     def _start_request(self, ask: RequestFrame) -> None:
         if ask.number <= self._last:
@@ -223,7 +223,7 @@ class _ReceiverLink(ForwardLink):
             answer = encode(OutcomeUnknownFrame(ask.number, "the active node did not finish in time"), self.reads)
         except ForwardFrameInvalid as error:
             answer = encode(
-                OutcomeUnknownFrame(ask.number, f"the answer was too large to be passed on: {error}"), self.reads
+                OutcomeUnknownFrame(ask.number, f"the response was too large to forward: {error}"), self.reads
             )
         except Exception as error:  # noqa: BLE001  -- the border: what it did, only the log may know
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)

@@ -91,7 +91,7 @@ class ForwardSender:
         except TimeoutError:
             if link is None:
                 raise ForwardRejected("the request could not be sent to the active node in time") from None
-            raise ForwardOutcomeUnknown("the active node did not answer in time") from None
+            raise ForwardOutcomeUnknown("the active node did not respond in time") from None
 
     def abandon_peer(self, peer: str) -> None:
         """Close the links to a former active node. Its pending requests fail with ForwardOutcomeUnknown."""
@@ -230,7 +230,7 @@ class _SenderLink(ForwardLink):
         """Wait until the peer accepts requests. Raises ConnectionResetError if it closes the link instead."""
         await self._welcome.wait()
         if not self.is_usable:
-            raise ConnectionResetError("the other side ended the connection at once")
+            raise ConnectionResetError("the peer closed the connection immediately")
 
     async def wait_until_writable(self) -> None:
         """Wait until the write buffer has drained or the connection is closed."""
@@ -239,7 +239,7 @@ class _SenderLink(ForwardLink):
     def send_request(self, header: Mapping[str, str], payload: bytes, patience_ms: int) -> int:
         """Send a request and return its number. Raises ForwardRejected if it was not sent."""
         if not self.is_usable:
-            raise ForwardRejected("the connection to the active node has just ended")
+            raise ForwardRejected("the connection to the active node has just closed")
         number = self._last + 1
         try:
             data = encode(RequestFrame(number, patience_ms, header, payload), self.reads)
@@ -296,7 +296,7 @@ class _SenderLink(ForwardLink):
             case ShutdownFrame(last_taken):
                 self._is_retired = True
                 self._fail_requests_above(
-                    last_taken, ForwardRejected("the active node stops and did not begin this request")
+                    last_taken, ForwardRejected("the active node is shutting down and did not start this request")
                 )
                 if not self._asked:
                     self.flush_and_close()
@@ -313,7 +313,7 @@ class _SenderLink(ForwardLink):
         self, number: int, outcome: ForwardedResponse | ForwardRejected | ForwardOutcomeUnknown
     ) -> None:
         if not 0 < number <= self._last:
-            raise ForwardFrameInvalid("an answer to nothing that was asked")
+            raise ForwardFrameInvalid("received a response without a matching request")
         waiting = self._asked.pop(number, None)
         if waiting is None or waiting.done():
             return
@@ -331,7 +331,7 @@ class _SenderLink(ForwardLink):
 
 def _require_peer(link: ForwardLink, peer: str) -> None:
     if link.peer != peer:
-        raise CertificateInvalid("another node answers at this address")
+        raise CertificateInvalid("a different node responds at this address")
 
 
 class _InFlightLimit:

@@ -95,7 +95,7 @@ class AppendQueue:
         finally:
             flight, waiting = self._flight, self._waiting
             self._flight, self._waiting = [], []
-            _fail_proposals(flight, ProposalTimedOut("this node failed while a command was under way"))
+            _fail_proposals(flight, ProposalTimedOut("this node failed while a command was in flight"))
             _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
 
     async def _wait_or_renew(self) -> None:

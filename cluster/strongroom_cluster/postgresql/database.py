@@ -128,7 +128,7 @@ class DatabaseConnector:
             find = self.statements.find_schema
             if not (rows := await session.query(find, session.schemas)):
                 if not may_create:
-                    raise DatabaseRejected("the tables are not there, and skip_create_table forbids to make them")
+                    raise DatabaseRejected("the tables do not exist, and skip_create_table prevents creating them")
                 if not session.schemas:
                     raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
                 script = build_statements(self._table, session.schemas[0]).create

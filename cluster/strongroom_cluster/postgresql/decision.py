@@ -54,7 +54,7 @@ def describe_divergence(place: CopyPosition, extent: LogExtent, folder: str) -> 
     A diverged copy must not serve requests.
     """
     if place.history and place.history != extent.history:
-        what = "the database is another one than this node's copy was made of"
+        what = "this node's local copy was created from a different database"
     elif place.index > extent.last_index:
         what = (
             f"this node has applied entry {place.index}, and the database ends at {extent.last_index}: it was restored"

@@ -78,8 +78,8 @@ class LeaderLease:
             _log.warning("state not restored", reason=str(error))
             return False
         except DatabaseUnreachable as error:
-            self._lose_leadership("nobody knows whether a state was restored")
-            raise ProposalTimedOut("the database did not say whether it took the state") from error
+            self._lose_leadership("the outcome of the restore is unknown")
+            raise ProposalTimedOut("the database did not confirm whether it stored the snapshot") from error
 
     async def renew(self) -> None:
         """Renew the lease. Leadership may be lost during the call."""
@@ -122,7 +122,7 @@ class LeaderLease:
         """Determine the outcome of an append that got no response. Raises ProposalTimedOut."""
         _, found = await self._reconnect_and_fence(self._database.statements.find, index)
         if found[0]["term"] is None and found[0]["is_covered"]:
-            raise ProposalTimedOut("another node has led since, and deleted the part of the log that would say")
+            raise ProposalTimedOut("the outcome is unknown: a later leader has compacted that part of the log")
         has_happened = found[0]["term"] == term
         _log.info("append settled", index=index, has_happened=has_happened)
         return term if has_happened else 0
@@ -150,8 +150,8 @@ class LeaderLease:
                 return session, await session.query(query, *arguments)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
-                    self._lose_leadership("the database does not answer")
-                    raise ProposalTimedOut("the database does not answer") from error
+                    self._lose_leadership("the database is unreachable")
+                    raise ProposalTimedOut("the database is unreachable") from error
             await asyncio.sleep(RETRY_SECONDS)
 
     def _lose_leadership(self, reason: str) -> None:

@@ -172,7 +172,7 @@ class PostgresqlLog:
         index = await self._follower.request_read_index()
         if index is None:
             self.reads_refused += 1
-            raise ProposalRejected("this node cannot know what is acknowledged: the database does not answer")
+            raise ProposalRejected("this node cannot obtain a read index: the database is unreachable")
         return index
 
     def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":

@@ -53,7 +53,7 @@ class DatabaseRestorer:
                 session.terminate()
                 moment.close()
         except (DatabaseUnreachable, DatabaseRejected) as error:
-            raise ProposalRejected(f"the database did not take the state: {error}") from error
+            raise ProposalRejected(f"the database did not store the snapshot: {error}") from error
         finally:
             store.close()
         try:

@@ -102,7 +102,7 @@ class DatabaseSession:
             raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
         except _BROKEN as error:
             self.terminate()
-            raise DatabaseUnreachable(f"{self.server} does not answer: {str(error) or type(error).__name__}") from error
+            raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
         except BaseException:
             self.terminate()
             raise
@@ -194,7 +194,7 @@ async def _log_in(
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
         raise DatabaseRejected(f"{where}: {error}") from error
     except TimeoutError as error:
-        raise DatabaseUnreachable(f"{where} does not answer within {time.monotonic() - began:.0f} s") from error
+        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - began:.0f} s") from error
     except asyncpg.TargetServerAttributeNotMatched as error:
         raise DatabaseUnreachable(f"{where} is read-only") from error
     except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:

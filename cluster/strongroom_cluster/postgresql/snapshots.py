@@ -130,7 +130,7 @@ class DatabaseSnapshots:
                     return False
                 await self._run(_append_records, parser, draft, rows[0]["data"])
             if not parser.is_complete:
-                raise SnapshotInvalid(f"the state of entry {state.at} in the database is cut short")
+                raise SnapshotInvalid(f"the state of entry {state.at} in the database is truncated")
             applied = _APPLIED.pack(state.at, state.term)
             draft.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
             await self._run(draft.sync)

@@ -124,7 +124,7 @@ class PostgresqlStore:
             finally:
                 session.terminate()
         except ClusterError as error:
-            raise StorageError(f"the database did not take the state: {error}") from error
+            raise StorageError(f"the database did not store the snapshot: {error}") from error
 
     async def start(self) -> None:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""

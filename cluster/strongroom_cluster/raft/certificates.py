@@ -82,7 +82,7 @@ def issue_node_certificate(
     issuer = x509.load_pem_x509_certificate(authority.certificate)
     issuer_key = serialization.load_pem_private_key(authority.key.reveal(), None)
     if not isinstance(issuer_key, ec.EllipticCurvePrivateKey):
-        raise CertificateInvalid("the authority's key is of another kind")
+        raise CertificateInvalid("the CA key has an unsupported type")
     key = ec.generate_private_key(ec.SECP256R1())
     moment = _to_datetime(now)
     certificate = (

@@ -105,7 +105,7 @@ class RaftCore:
             raise ProposalRejected("another change of members is not committed yet")
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
-            raise ProposalRejected("the leader must hand over before it is removed")
+            raise ProposalRejected("the leader must transfer leadership before it is removed")
         index = self.entries.append(bytes([wire.KIND_MEMBERS]) + encode_members(members), settled)
         self.configuration.adopt_latest()
         return index
@@ -116,7 +116,7 @@ class RaftCore:
 
     def _require_proposable(self) -> None:
         if not self.may_propose:
-            raise ProposalRejected("this node does not lead")
+            raise ProposalRejected("this node is not the leader")
         if self.lacks_space:
             where = "on too many nodes of the cluster" if self.space.room is DiskStatus.PLENTY else "on this node"
             raise ProposalDiskFull(f"no space left {where}")
@@ -143,7 +143,7 @@ class RaftCore:
         journal.mark_written()
         if journal.is_full:
             journal.discard_unwritten()
-            raise ProposalDiskFull("no space left to begin a cluster")
+            raise ProposalDiskFull("no space left to bootstrap a cluster")
         self.configuration.adopt_latest()
         self.elections.campaign_if_alone()
 

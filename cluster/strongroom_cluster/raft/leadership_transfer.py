@@ -23,7 +23,7 @@ class LeadershipTransfer:
     def begin(self, target: str | None, reason: str) -> str:
         """Choose and return the target, by default the most up-to-date voter. Raises ProposalRejected."""
         if not self._raft.is_established_leader:
-            raise ProposalRejected("this node does not lead")
+            raise ProposalRejected("this node is not the leader")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # A leader that is short of disk space needs a successor with plenty.

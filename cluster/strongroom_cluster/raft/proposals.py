@@ -53,7 +53,7 @@ class InFlightProposals:
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._place.stats.undecided += 1
                 self._core.abandon_proposal(proposal.at)
-                proposal.acknowledged.set_exception(ProposalTimedOut("no majority answered in time"))
+                proposal.acknowledged.set_exception(ProposalTimedOut("no majority responded in time"))
 
     def fail_all(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""

@@ -267,7 +267,7 @@ def open_raft_store(
         raise StoreCorrupt(str(error)) from error
     except (JournalFull, OSError) as error:
         if isinstance(error, JournalFull) or is_disk_full_error(error):
-            raise StoreFull(f"no space left to open {path}: {error}; make room and start again") from error
+            raise StoreFull(f"no space left to open {path}: {error}; free disk space and restart") from error
         raise
 
 

@@ -210,7 +210,7 @@ class MTLSTransport:
         )
         if link.peer != peer:
             link.abort()
-            raise CertificateInvalid("another node answers at this address")
+            raise CertificateInvalid("a different node responds at this address")
 
     # Called by links
 

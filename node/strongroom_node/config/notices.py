@@ -56,7 +56,7 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
 def _report_risky_settings(config: ServerConfig, given: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.storage is not None and config.storage.type == "inmem" and config.storage.place is not None:
         yield ConfigNotice(
-            'storage "inmem" keeps nothing: all data is lost when the server stops', config.storage.place
+            'storage "inmem" is not persistent: all data is lost when the server stops', config.storage.place
         )
     if config.storage is not None and config.storage.type == "raft" and not config.cluster_addr:
         yield ConfigNotice('cluster_addr should be set with storage "raft"', config.storage.place)
@@ -85,7 +85,9 @@ def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
     if address.startswith("http://") and not address.startswith(_LOOPBACK):
         yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.place)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
-        yield ConfigNotice('seal "transit" does not verify its server: whoever answers gets the token', seal.place)
+        yield ConfigNotice(
+            'seal "transit" does not verify its server: any server at that address receives the token', seal.place
+        )
 
 
 def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:

@@ -51,7 +51,9 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
         files = list(_list_config_files(Path(path)))
         found += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
-            found.append(ConfigSource(f"{path}, a folder of which {' and '.join(_SUFFIXES)} files are read", parse("")))
+            found.append(
+                ConfigSource(f"{path}, a directory of which {' and '.join(_SUFFIXES)} files are read", parse(""))
+            )
     return found
 
 

@@ -38,7 +38,7 @@ _log = structlog.get_logger("core.ha")
 ECHO_INTERVAL_SECONDS: Final = 2.0
 """Interval at which a standby sends its record to the active node, and every node checks its certificate."""
 
-REMOVED_MESSAGE: Final = "this node was removed from its cluster; to join again it needs an empty storage folder"
+REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
 REMOVAL_GRACE_SECONDS: Final = 0.5
 """How long a node that is missing from its configuration waits for a leader with a newer one."""
 

@@ -43,7 +43,7 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 
 _GOES: Final = frozenset({Where.USUAL, Where.ACTIVE})
 _PAUSE_SECONDS: Final = 0.05
-_CUT_OFF: Final = "this node cannot reach a majority of the cluster: it answers nothing"
+_CUT_OFF: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
 _FORWARD: Final = "X-Vault-Forward"
@@ -197,7 +197,7 @@ class Gateway:
             await self._confirm_response(request, changes, lead, proof, deadline)
         if self._log.era != changes.era and not _is_own_proof(request, changes):
             # The request was authorized against one state and its response was read from another.
-            raise Unavailable("a snapshot was restored while this was being answered; ask again")
+            raise Unavailable("a snapshot was restored during this request; retry it")
         request.index = changes.index
         return response
 
@@ -237,7 +237,7 @@ class Gateway:
             if self._log.active_term != lead:
                 if _is_read_only(request):
                     raise NotActive("another node has become active")
-                raise Unavailable("another node became active while this was being answered; ask again")
+                raise Unavailable("another node became active during this request; retry it")
             if time.monotonic() >= deadline:
                 raise Unavailable(_CUT_OFF)
             await self._log.wait_for_change(_PAUSE_SECONDS)
@@ -245,7 +245,7 @@ class Gateway:
 
     async def _wait_for_index(self, index: int) -> None:
         if not await self._log.wait_until_applied(index, INDEX_TIMEOUT_SECONDS):
-            raise PreconditionFailed("this node has not reached the index that was asked for")
+            raise PreconditionFailed("this node has not reached the requested index")
 
     async def _obtain_read_index(self, deadline: float) -> int:
         while True:
@@ -317,7 +317,7 @@ class Gateway:
 
     def _record_unknown_outcome(self) -> CommitUnknown:
         self.unknown += 1
-        return CommitUnknown("the active node did not say how the request ended")
+        return CommitUnknown("the active node did not report the outcome of the request")
 
     async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         """Return the active node's response and the index of its last write. Raises CommitUnknown."""
@@ -332,7 +332,7 @@ class Gateway:
         try:
             return unpack_response(reply)
         except WireInvalid as error:
-            raise Unavailable("the active node's answer cannot be read") from error
+            raise Unavailable("the active node's response is malformed") from error
 
     def _build_redirect(self) -> RequestError:
         """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""

@@ -52,9 +52,9 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
         version, cluster, index, _, *_more = (*state.split(":"), "")
         is_ours = version == "v1" and int(check, 16) == crc32(state.encode()) and text.count(":") == _PARTS - 1
     except ValueError as error:
-        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has given") from error
+        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued") from error
     if not (is_ours and index.isdigit() and len(index) <= _DIGITS_MAX):
-        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has given")
+        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued")
     if cluster != cluster_id():
         raise PreconditionFailed(f"{INDEX_HEADER} is of another cluster")
     return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

@@ -116,7 +116,7 @@ class RootKeyDistributor:
                 self._barrier.keys.import_root_key(request.payload)
                 self._heard = time.monotonic()
             elif not await self._request_root_key(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
-                raise ForwardRejected("this member does not take the root key at its address")
+                raise ForwardRejected("this member does not accept the root key at its address")
         except StorageError as error:
             raise ForwardRejected(str(error)) from error
         return ForwardedResponse({}, b"")
@@ -127,7 +127,7 @@ class RootKeyDistributor:
         began = time.monotonic()
         while barrier.keys.is_behind:
             if time.monotonic() - max(began, self._heard) > SEARCH_TIMEOUT_SECONDS:
-                self._lost("no member hands over the present root key")
+                self._lost("no member provides the current root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
                 if node_id != own and await self._request_root_key(node_id, ROOT_KEY_REQUEST, b""):

@@ -56,7 +56,7 @@ def decode_echo(payload: bytes) -> NodeRecord:
     except DecodeError as error:
         raise BadRequest("an echo cannot be read") from error
     if not is_valid_record(told):
-        raise BadRequest("an echo has what no node would tell")
+        raise BadRequest("an echo contains invalid values")
     return told
 
 

@@ -110,7 +110,7 @@ def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
     headers = dict(reply.header)
     status, content_type, index = headers.pop("status", ""), headers.pop("type", ""), headers.pop("index", "0")
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
-        raise WireInvalid("an answer has a wrong shape")
+        raise WireInvalid("a response is malformed")
     return EncodedResponse(int(status), reply.payload, content_type, headers or None), int(index)
 
 

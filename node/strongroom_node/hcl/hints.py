@@ -8,7 +8,7 @@ _WORD: Final = re.compile(r"[^\W\d][\w\-.]*")
 _CONSTANTS: Final = frozenset({"true", "false", "null"})
 _CHARACTERS: Final = {
     **dict.fromkeys("“”„‟«»″", 'typographic quotes: use "'),
-    **dict.fromkeys("'‘’‚´", 'a text stands in double quotes, "'),  # noqa: RUF001 -- intentional
+    **dict.fromkeys("'‘’‚´", 'a string needs double quotes, "'),  # noqa: RUF001 -- intentional
     "`": "a fence of Markdown does not belong to the text",
 }
 _OF_HCL: Final = {

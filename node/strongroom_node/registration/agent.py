@@ -50,10 +50,10 @@ class ConsulAgent:
                 method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
             )
         except web.WebFailed as error:
-            raise ConsulRequestFailed(f"{address} does not answer: {error}") from error
+            raise ConsulRequestFailed(f"{address} is unreachable: {error}") from error
         if answer.status != 200:
             reason = answer.body[:200].decode(errors="replace").strip()
-            raise ConsulRequestFailed(f"{address} answers with status {answer.status}: {reason}", answer.status)
+            raise ConsulRequestFailed(f"{address} responded with status {answer.status}: {reason}", answer.status)
         return answer.body
 
     def _read_token(self) -> str:

@@ -60,11 +60,11 @@ class KubernetesRegistration:
                 "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls
             )
         except web.WebFailed as error:
-            raise PublishFailed(f"the API of Kubernetes does not answer: {error}") from error
+            raise PublishFailed(f"the Kubernetes API is unreachable: {error}") from error
         if answer.status == 403:
             raise PublishFailed("the pod's account may not patch its pod: allow `get` and `patch` on pods in a role")
         if answer.status != 200:
-            raise PublishFailed(f"the API of Kubernetes answers with status {answer.status}")
+            raise PublishFailed(f"the Kubernetes API responded with status {answer.status}")
 
 
 def make(

@@ -57,7 +57,7 @@ def _decode_response(answer: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(answer, type=kind)
     except msgspec.DecodeError as error:
-        raise ConsulRequestFailed("the answer is none of Consul's") from error
+        raise ConsulRequestFailed("the response is not a valid Consul response") from error
 
 
 class ConsulLock:

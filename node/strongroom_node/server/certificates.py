@@ -169,7 +169,7 @@ class ListenerCertificateRenewer:
         response = await self._core.traffic.handle(request)
         answered = {} if response is None or response.data is None else response.data
         if "certificate" not in answered:
-            raise BadRequest(f"{config.tls_pki_path} answers without a certificate")
+            raise BadRequest(f"{config.tls_pki_path} returned no certificate")
         return "\n".join([answered["certificate"], *answered.get("ca_chain", ())]) + "\n"
 
 

@@ -123,7 +123,7 @@ def require_own_data(folder: Path, node_id: str) -> None:
         raise ConfigInvalid(f"{folder}: {error}") from error
     raise ConfigInvalid(
         f'{folder} has the data of the node "{voter}", and the configuration names this one "{node_id}": set node_id ='
-        f' "{voter}", or choose an empty folder to have "{node_id}" join as a new node'
+        f' "{voter}", or choose an empty directory to have "{node_id}" join as a new node'
     )
 
 

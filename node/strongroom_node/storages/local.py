@@ -9,4 +9,4 @@ def _open(given: StorageContext) -> OpenedStorage:
     return OpenedStorage(open_store(given.folder, on_failure=given.on_failure), StandaloneBackend)
 
 
-STORAGE = StorageType("One node alone, over a folder or in memory.", _open)
+STORAGE = StorageType("A single node, with its data in a directory or in memory.", _open)

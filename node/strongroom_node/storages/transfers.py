@@ -77,7 +77,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
     if set(store.log.members.voters) != {store.settings.node_id}:
         raise TransferRejected(
             f"this node has entries up to {store.log.last_index} and cannot know which of them after"
-            f" {store.applied_index} were acknowledged: take the folder of the node that was active last, or remove the"
+            f" {store.applied_index} were acknowledged: use the directory of the last active node, or remove the"
             " other nodes first (operator raft remove-peer)"
         )
     await store.enter(None)

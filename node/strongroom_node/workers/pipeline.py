@@ -133,7 +133,7 @@ def build_pipeline(
 
 
 async def _raise_not_active() -> None:
-    raise NotActive("the core process answers this path")
+    raise NotActive("the core process handles this path")
 
 
 def _route_to_core(kind: EngineType) -> EngineType:
@@ -164,7 +164,7 @@ class WorkerResponder(Responder):
         """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
         if head.target.partition("?")[0] in PASSED_THROUGH:
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
-                raise WireError(505, "this path takes HTTP/1.1")
+                raise WireError(505, "this path requires HTTP/1.1")
             start = serialize_request(head, body if upload is None else None)
             return self._pass_through(connection, start + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state

@@ -25,7 +25,7 @@ def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
 def read_frame_term(record: bytes, at: int = 0) -> int:
     """Return the key term of the frame at offset `at`. Raises FrameInvalid."""
     if len(record) < at + OVERHEAD_BYTES:
-        raise FrameInvalid("a frame is cut short")
+        raise FrameInvalid("a frame is truncated")
     term, version = HEADER.unpack_from(record, at)
     if version != VERSION:
         raise FrameInvalid(f"a frame has version {version}; this program knows {VERSION}")

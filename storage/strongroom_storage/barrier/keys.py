@@ -19,7 +19,7 @@ from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, KEYRING_KEY
 from strongroom_storage.errors import BarrierSealed, BarrierUninitialized, FrameInvalid, NotActive, RootKeyInvalid
 
-STALE_ROOT_KEY_MESSAGE: Final = "this node has yet to be handed the present root key"
+STALE_ROOT_KEY_MESSAGE: Final = "this node has not received the current root key yet"
 
 
 class BarrierKeys:
@@ -173,7 +173,7 @@ class BarrierKeys:
                 return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:
                 continue
-        raise RootKeyInvalid("the root key was replaced, and its successor has not been handed over")
+        raise RootKeyInvalid("the root key was replaced, and this node has not received the new one")
 
     def _install_keyring(self, keyring: Keyring) -> None:
         known = self._known(keyring)

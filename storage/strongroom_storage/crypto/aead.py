@@ -42,7 +42,7 @@ class AEAD:
         """Decrypt the output of `seal`, starting at offset `at`. Raises FrameInvalid."""
         body = at + NONCE_BYTES
         if len(sealed) < body + TAG_BYTES:
-            raise FrameInvalid("a sealed record is cut short")
+            raise FrameInvalid("an encrypted record is truncated")
         try:
             return self._decrypt(sealed[at:body], sealed[body:], associated)
         except InvalidTag:

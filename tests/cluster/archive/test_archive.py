@@ -112,7 +112,9 @@ def test_a_long_measure_gives_signs_of_life(monkeypatch):
 
     monkeypatch.setattr(writer, "_MEASURED_BYTES", 100)
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
-    pieces = list(ArchiveWriter(backend().open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).iter_chunks())
+    pieces = list(
+        ArchiveWriter(backend().open_read_view(), (77, 5), MEMBERS, FACTS, layout.SumsSealer(ROOT_KEY)).iter_chunks()
+    )
     assert sum(piece == writer._NOTHING for piece in pieces) > 50
     assert sorted(SnapshotParser().feed(files(b"".join(pieces))["state.bin"]))[1:] == sorted(RECORDS.items())
     assert read(b"".join(pieces))[0].index == 77
@@ -271,7 +273,7 @@ def test_each_file_is_there_once():
     with pytest.raises(ArchiveInvalid):
         read(packed(*found.items(), ("meta.json", found["meta.json"])))
     for name in found:
-        with pytest.raises(ArchiveInvalid, match="cut short"):
+        with pytest.raises(ArchiveInvalid, match="truncated"):
             read(packed(*((key, content) for key, content in found.items() if key != name)))
 
 

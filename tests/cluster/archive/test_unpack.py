@@ -209,7 +209,7 @@ async def test_without_a_keyring_or_of_another_moment_it_is_refused(place):
     records = [(key, kept) for key, kept in store.backend.open_read_view().items() if layout.is_archived(key)]
     with pytest.raises(ArchiveInvalid, match="no keyring"):
         place.unpack(forged(store, [pair for pair in records if pair[0] != b"core/keyring"]), forced=True)
-    with pytest.raises(ArchiveInvalid, match="another moment"):
+    with pytest.raises(ArchiveInvalid, match="index or term differs"):
         place.unpack(forged(store, records, (store.applied_index + 1, 1)))
     assert place.unpack(forged(store, records)).has_same_keys
 

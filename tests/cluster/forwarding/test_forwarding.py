@@ -339,7 +339,7 @@ async def test_a_removed_member_is_refused_at_once(active: Active, standby: Forw
 async def test_a_node_of_another_name_is_not_sent_anything(active: Active, standby: ForwardSender) -> None:
     with capture_logs() as logs, pytest.raises(ForwardRejected):
         await standby.forward("n9", active.address, {}, b"", 5)
-    assert logs[0]["reason"] == "another node answers at this address"
+    assert logs[0]["reason"] == "a different node responds at this address"
     assert not active.seen
 
 
@@ -393,8 +393,8 @@ ASK = encode(RequestFrame(1, 1000, {}, b"x"))
         (context, b"GET / HTTP/1.1\r\n\r\n", "too large"),
         (context, bytes(8), "not msgpack"),
         (context, ASK + ASK, "came twice"),
-        (context, encode(ResponseFrame(1, {}, b"")), "only answers"),
-        (context, encode(WelcomeFrame(1)), "only answers"),
+        (context, encode(ResponseFrame(1, {}, b"")), "received a response frame"),
+        (context, encode(WelcomeFrame(1)), "received a response frame"),
     ],
 )
 async def test_strangers_are_refused_and_logged(active: Active, tls, data: bytes, reason: str) -> None:

@@ -56,5 +56,5 @@ def test_a_copy_fits_exactly_if_its_last_entry_is_the_databases(ours, theirs, ap
 
 
 def test_a_copy_of_another_database_never_fits():
-    assert "another one" in describe_divergence(CopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
+    assert "different database" in describe_divergence(CopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
     assert not describe_divergence(CopyPosition(0, 0, ""), LogExtent("g", 9, None), "/d")

@@ -95,7 +95,7 @@ def test_one_change_of_members_at_a_time_and_never_the_leader() -> None:
     first = elected(world)
     done: list[int | None] = []
     names = sorted(first.configuration.members.voters)
-    with pytest.raises(ProposalRejected, match="hand over"):
+    with pytest.raises(ProposalRejected, match="transfer leadership"):
         first.change_members(first.configuration.members.without(first.name), done.append)
     with pytest.raises(MembershipChangeRejected):
         first.change_members(Members({first.name: "h:1"}), done.append)

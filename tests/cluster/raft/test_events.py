@@ -91,7 +91,7 @@ def test_why_a_leader_stepped_down() -> None:
     with capture_logs() as logs:
         world._cut = {(first, other) for other in others} | {(other, first) for other in others}
         world.run_for(2)
-    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["no majority answers"]
+    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["no majority responds"]
     with capture_logs() as logs:
         world._cut.clear()
         second = leader(world)

@@ -178,7 +178,7 @@ async def test_without_space_nothing_is_written_and_all_is_read(tmp_path, until)
 async def test_a_store_does_not_open_without_space(tmp_path, monkeypatch):
     disk = FullDisk(monkeypatch)
     disk.folders = [tmp_path]
-    with pytest.raises(StoreFull, match="make room"):
+    with pytest.raises(StoreFull, match="free disk space"):
         alone(tmp_path)
     disk.folders = []
     await alone(tmp_path).close()

@@ -305,7 +305,7 @@ def test_a_name_that_no_path_takes_is_explained(strongroom, vault: FakeVault) ->
     ("reason", "way_out"),
     [
         ("Vault is sealed", '"vault operator unseal"'),
-        ("this node cannot reach a majority of the cluster: it answers nothing", '"vault status -address='),
+        ("this node cannot reach a majority of the cluster and cannot serve requests", '"vault status -address='),
         ("no active Vault instance found", '"vault status -address='),
         ("no node is active that could restore a snapshot; nothing was done", '"vault status -address='),
         ("no space left on the cluster's disks for writes; nothing was written", ""),

@@ -8,7 +8,7 @@ SEAL = {"type": "shamir", "initialized": True, "sealed": True, "t": 2, "n": 3, "
 def test_the_shares_are_not_blamed_for_a_node_that_was_removed(strongroom, vault: FakeVault) -> None:
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 1, "removed_from_cluster": True})
     vault.answer("GET", "sys/seal-status", {**SEAL, "progress": 0, "removed_from_cluster": True})
-    reason = "this node was removed from its cluster; to join again it needs an empty storage folder"
+    reason = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
     vault.answer("PUT", "sys/unseal", {"errors": [reason]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2

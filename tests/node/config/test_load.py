@@ -354,7 +354,7 @@ def test_a_folder_without_configuration_is_named(tmp_path):
     with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as caught:
         load_config([tmp_path], {})
     assert caught.value.details == (
-        f"read: {tmp_path}, a folder of which .hcl and .json files are read (nothing is in it)",
+        f"read: {tmp_path}, a directory of which .hcl and .json files are read (nothing is in it)",
     )
 
 

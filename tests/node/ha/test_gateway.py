@@ -202,7 +202,7 @@ async def test_what_was_found_before_another_node_took_over_is_not_told_after_it
         assert (await harness.ask(operation)).data == {"old": False}
         assert harness.events[-2:] == ["read index", "run"]
     else:  # nobody knows whether it did something that is no write
-        with pytest.raises(Unavailable, match="ask again"):
+        with pytest.raises(Unavailable, match="retry it"):
             await harness.ask(operation)
 
 

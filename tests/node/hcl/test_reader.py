@@ -127,7 +127,7 @@ def test_refuses_with_position(text, message):
     ("text", "hint"),
     [
         ("storage \u201craft\u201d {}", 'typographic quotes: use "'),
-        ("a = 'one'", 'a text stands in double quotes, "'),
+        ("a = 'one'", 'a string needs double quotes, "'),
         ('api_addr: "x"', "a value comes after =, the settings of a block in { }; YAML is not read"),
         ("```hcl\na = 1\n```", "a fence of Markdown does not belong to the text"),
         ("tls_disable = True", "true is written small"),
@@ -137,7 +137,7 @@ def test_refuses_with_position(text, message):
         ("a = 1 {", ""),
         ('{"a": 1 // why\n}', "JSON has no comments"),
         ('{"a": True}', "true is written small"),
-        ("{'a': 1}", 'a text stands in double quotes, "'),
+        ("{'a': 1}", 'a string needs double quotes, "'),
         ("a = 1\u00a0", 'the character "\\u00a0" means nothing here'),
         ("path secret/a {}", "a path needs double quotes"),
         ("a = %", 'the character "%" means nothing here'),

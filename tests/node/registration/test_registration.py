@@ -97,7 +97,7 @@ async def test_a_unix_socket_and_a_token_file_that_is_replaced(tmp_path, monkeyp
             token_file.write_text(f"{token}\n")
             await registration.publish(state)
             assert tag in fake.services[ID]["Tags"]
-    with pytest.raises(PublishFailed, match=r"consul\.sock does not answer: cannot connect"):
+    with pytest.raises(PublishFailed, match=r"consul\.sock is unreachable: cannot connect"):
         await registration.publish(ACTIVE)
 
 

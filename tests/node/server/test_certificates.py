@@ -157,7 +157,7 @@ async def test_one_that_cannot_be_renewed_leaves_the_others_theirs(core, config,
     refused = {entry["listener"]: entry["reason"] for entry in logs if entry["event"] == "certificate was not renewed"}
     assert refused == {
         "lost": f"[Errno 2] No such file or directory: '{lost.tls_cert_file}.new'",
-        "wrong": "secret/sign/node answers without a certificate",
+        "wrong": "secret/sign/node returned no certificate",
     }
 
 

@@ -65,7 +65,7 @@ class FileBallot:
                 return term, vote
             case _:
                 raise JournalCorrupt(
-                    f"{self._path} is damaged; the node could vote twice, so it does not start: let it rejoin its"
+                    f"{self._path} is corrupt; the node could vote twice, so it does not start: let it rejoin its"
                     " cluster with an empty folder"
                 )
 

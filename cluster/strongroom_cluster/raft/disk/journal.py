@@ -216,7 +216,7 @@ class RaftJournal:
     def restart_at(self, index: int, term: int) -> None:
         """Reset the log to continue after a durable snapshot. No write may be in progress."""
         if self.is_writing:
-            raise LogDiverged("the journal cannot begin anew while it is written")
+            raise LogDiverged("the journal cannot be reset during a write")
         self._steps.clear()
         self.is_full = False
         self._storage.reset(index)

@@ -128,7 +128,7 @@ class RestoreCoordinator:
         with the entry's index, and `settled` once the outcome is known. Raises ProposalRejected.
         """
         if not self._node.may_propose:
-            raise ProposalRejected("this node does not lead")
+            raise ProposalRejected("this node is not the leader")
         if self.is_in_progress:
             raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
@@ -177,7 +177,7 @@ class RestoreCoordinator:
         held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
         needed = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != order.term:
-            self.abort("this node does not lead any more")
+            self.abort("this node is no longer the leader")
         elif len(held) >= needed and self._node.may_propose:
             self._majority_since = moment if self._majority_since is None else self._majority_since
             is_worth_waiting = any(
@@ -190,7 +190,7 @@ class RestoreCoordinator:
             _log.info("restoring", node=self._place.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
-            self.abort(f"too many nodes cannot keep the snapshot, see their logs: {', '.join(sorted(self._refused))}")
+            self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")
         elif moment - self._moved > IDLE_TIMEOUT_SECONDS:
             self.abort(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
 

@@ -87,10 +87,12 @@ def _resume_installation(folder: StoreDirectory, intent: Path) -> None:
     try:
         index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
-        raise JournalCorrupt(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+        raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
     _place_checkpoint(folder.path, index)
     if index not in list_checkpoints(folder.path):
-        raise JournalCorrupt(f"{intent} names a checkpoint that is not there; let the node rejoin with an empty folder")
+        raise JournalCorrupt(
+            f"{intent} names a checkpoint that does not exist; let the node rejoin with an empty directory"
+        )
     for path in sorted(folder.journal.glob("*.log"), reverse=True):
         path.unlink()
     journal = FileJournal(folder.journal)
@@ -227,7 +229,7 @@ class FileSnapshotWriter:
             found = (machine.applied_index, machine.applied_term)
             stated = (self._parser.index, self._parser.term)
             if not self._parser.is_complete or found != (self.index, self._term) or stated != found:
-                raise SnapshotInvalid("the snapshot is cut short, or of another moment than was said")
+                raise SnapshotInvalid("the snapshot is truncated, or its index or term differs from the announced one")
             store.sync()
         finally:
             store.close()
@@ -301,7 +303,7 @@ class MemoryWriter:
     def finish(self, done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash, then call `done`."""
         is_right = self._parser.is_complete and (self._parser.index, self._parser.term) == (self.index, self._term)
-        done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is cut short")))
+        done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is truncated")))
 
     def install(self) -> None:
         """Replace the store's content with the snapshot."""

@@ -91,7 +91,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
     if node_id not in voters and node_id not in learners:
         raise QuorumRecoveryRejected(f'{path} does not name this node, "{node_id}"')
     if not voters:
-        raise QuorumRecoveryRejected(f"{path}: somebody must vote")
+        raise QuorumRecoveryRejected(f"{path}: at least one node must be a voter")
     try:
         return Members(voters, learners)
     except MembersInvalid as error:
@@ -172,10 +172,10 @@ def load_quorum_recovery(folder: Path, stored: Members) -> QuorumRecovery | None
                 rescue = QuorumRecovery(decode_members(members), replaced)
             case _:
                 raise QuorumRecoveryRejected(
-                    f"{path} is damaged; write {PEERS_FILE} again, or let the node rejoin with an empty folder"
+                    f"{path} is corrupt; write {PEERS_FILE} again, or let the node rejoin with an empty directory"
                 )
     except (StorageError, MembersInvalid) as error:
-        raise QuorumRecoveryRejected(f"{path} is damaged; write {PEERS_FILE} again") from error
+        raise QuorumRecoveryRejected(f"{path} is corrupt; write {PEERS_FILE} again") from error
     if rescue.is_superseded_by(stored):
         end_quorum_recovery(folder)
         return None

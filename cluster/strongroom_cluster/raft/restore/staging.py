@@ -66,7 +66,7 @@ def finish_interrupted_restore(folder: StoreDirectory) -> None:
     try:
         index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
-        raise JournalCorrupt(f"{intent} is damaged; let the node rejoin its cluster with an empty folder") from error
+        raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
     if index in list_checkpoints(folder.path):
         shutil.rmtree(folder.live, ignore_errors=True)
         (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
@@ -312,7 +312,7 @@ class StageReceiver:
 
     def _finish_draft(self) -> None:
         if not self._parser.is_complete or self._draft is None:
-            raise SnapshotInvalid("the snapshot is cut short")
+            raise SnapshotInvalid("the snapshot is truncated")
         self._draft.finish()
 
     def _discard_draft(self) -> None:

@@ -73,7 +73,7 @@ class JoinClient:
                     return _parse_invitation(target, address, await self._request_challenge(target, address))
                 except (JoinUnavailable, RequestError) as error:
                     reasons.append(f"{address}: {_format_error(error)}")
-        raise JoinUnavailable("; ".join(reasons) or "there is nobody to ask")
+        raise JoinUnavailable("; ".join(reasons) or "there is no node to contact")
 
     async def request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         """Prove possession of the join key and return the grant. Raises JoinUnavailable."""
@@ -130,7 +130,7 @@ class JoinClient:
                 content = await _read_body(reply)
                 status = reply.status
         except TimeoutError as error:
-            raise JoinUnavailable("no answer in time") from error
+            raise JoinUnavailable("no response in time") from error
         except (aiohttp.ClientError, OSError) as error:
             raise JoinUnavailable(_describe_connection_error(error)) from error
         return _parse_response(status, content)
@@ -179,7 +179,7 @@ def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) ->
         and isinstance(threshold, int)
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
-        raise JoinUnavailable("the answer does not tell the seal")
+        raise JoinUnavailable("the response does not describe the seal")
     return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
 
 

@@ -64,7 +64,7 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
         if not 1 <= self.retain <= RETAINED_MAX:
             return f"retain must be between 1 and {RETAINED_MAX}"
         if self.local_max_space <= 0:
-            return "local_max_space is required: how many bytes the snapshots may take"
+            return "local_max_space is required: the maximum total size of the snapshots in bytes"
         if not _FILE_PREFIX.fullmatch(self.file_prefix) or len(self.file_prefix) > _PREFIX_CHARACTERS_MAX:
             return "file_prefix must consist of letters, digits, dots, dashes and underscores, without a dot first"
         return ""
@@ -288,9 +288,7 @@ class AutoSnapshots:
 
     async def _write(self, data: bytes, folder: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
         if total > schedule.local_max_space:
-            raise OSError(
-                f"with it the snapshots would take more than local_max_space, {schedule.local_max_space} bytes"
-            )
+            raise OSError(f"with it the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
         if folder.free_bytes() < SPARE_BYTES:
             raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {folder.path}")
         await self._worker.run(folder.write, data)

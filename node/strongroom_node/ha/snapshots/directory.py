@@ -66,7 +66,7 @@ class AllowedDirectories:
             if given.is_relative_to(whole):
                 return ConfinedPath(root, (*below, *given.relative_to(whole).parts))
         raise DirectoryNotAllowed(
-            f"snapshots may be written below {self._storage / NAME} and the folders of snapshot_dirs in the"
+            f"snapshots may be written below {self._storage / NAME} and the directories of snapshot_dirs in the"
             f" configuration only, not to {prefix[:200]}"
         )
 

@@ -166,7 +166,7 @@ class SnapshotRestorer:
         _remove_file(file)
         limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
         if (upload.length or 0) > limit:
-            raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken here")
+            raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that this node accepts")
         handle = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         size = looked = 0
         try:
@@ -177,7 +177,7 @@ class SnapshotRestorer:
                     looked = size
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
-                    raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that may be taken")
+                    raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that are allowed")
                 await self._worker.run(_write_all, handle, data)
         except OSError as error:
             raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was done") from error
@@ -208,7 +208,7 @@ class SnapshotRestorer:
             raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
         except ArchiveKeysMismatch as error:
             raise BadRequest(
-                "the snapshot was made under other unseal keys than today's; with snapshot-force (operator raft"
+                "the snapshot was created with different unseal keys; with snapshot-force (operator raft"
                 " snapshot restore -force) it is restored anyway, and every node stays sealed until it is opened with"
                 " those keys"
             ) from error

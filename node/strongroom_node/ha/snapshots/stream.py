@@ -129,11 +129,11 @@ class ArchiveStream:
             self._making = self._owner.start_archive(self)
         making = self._making
         if making is None or self._is_over:
-            raise Unavailable("the snapshot was broken off")
+            raise Unavailable("the snapshot was aborted")
         try:
             piece = await asyncio.get_running_loop().run_in_executor(making.executor, next, making.iterator, None)
         except StoreCorrupt as error:
-            raise Unavailable("the snapshot was broken off: the store it was made of has been replaced") from error
+            raise Unavailable("the snapshot was aborted because the store was replaced") from error
         if piece is None:
             seconds = round(time.monotonic() - making.began, 3)
             _log.info("snapshot made", index=making.index, bytes=making.size, seconds=seconds)

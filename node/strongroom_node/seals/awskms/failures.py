@@ -40,7 +40,7 @@ _UNANSWERED: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], ty
     (
         (exceptions.ConnectTimeoutError, exceptions.ReadTimeoutError, TimeoutError),
         SealUnavailable,
-        "no answer from AWS in time",
+        "no response from AWS in time",
     ),
     ((exceptions.ConnectionError, exceptions.HTTPClientError), SealUnavailable, "the AWS endpoint cannot be reached"),
 )
@@ -67,6 +67,6 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     if code in _FOREIGN:
         return UnwrapFailed(f"AWS KMS: {code}: the stored key was not wrapped by this key, or was changed")
     if code in _WAIT or status == 429 or status >= 500:
-        return SealUnavailable(f"AWS answers {operation} with {code}")
+        return SealUnavailable(f"AWS returned {operation} with {code}")
     reason = _REASONS.get(code)
     return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

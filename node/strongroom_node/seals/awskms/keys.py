@@ -107,5 +107,5 @@ class AWSKeyService:
 def _require_field(answer: dict[str, Any], name: str, kind: type[V]) -> V:
     value = answer.get(name)
     if not isinstance(value, kind):
-        raise SealUnavailable("the answer is not of AWS KMS")
+        raise SealUnavailable("the response is not a valid AWS KMS response")
     return value

@@ -58,7 +58,7 @@ class TransitClient:
                         raise SealUnavailable("a redirect of the server leads elsewhere")
                     answer = await self._post(target, body)
         except TimeoutError:
-            raise SealUnavailable(f"no answer in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
+            raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
         except WebFailed as error:
             raise SealUnavailable(str(error)) from None
         return self._read(answer.status, answer.body)
@@ -93,10 +93,10 @@ class TransitClient:
             answer = None
         if status == 200:
             if answer is None:
-                raise SealUnavailable("the answer is not a transit engine's")
+                raise SealUnavailable("the response is not a valid transit response")
             return answer
         words = "" if answer is None else self._format_errors(answer.errors or [])
-        told = f"the server answers {status}{words}"
+        told = f"the server returned {status}{words}"
         match status:
             case 400:
                 raise TransitRequestRejected(told)

@@ -11,7 +11,7 @@ from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapF
 from strongroom_storage.seal.wrapped import WrappedKey
 
 _CIPHERTEXT: Final = re.compile(r"vault:(v[0-9]{1,9}):[A-Za-z0-9+/=]{1,4096}\Z")
-_NOT_TRANSIT: Final = "the answer is not a transit engine's"
+_NOT_TRANSIT: Final = "the response is not a valid transit response"
 
 
 class TransitKeyService:

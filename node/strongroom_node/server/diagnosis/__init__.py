@@ -15,11 +15,11 @@ from strongroom_node.server.plan import read_plan
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
     "machine": (machine.check_limits, "memory can be locked, and enough files can be open"),
-    "storage": (machine.check_storage, "its folder can be used"),
-    "log": (machine.check_log_directories, "the folders of logs can be written"),
+    "storage": (machine.check_storage, "its directory is usable"),
+    "log": (machine.check_log_directories, "the log directories are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are good"),
-    "address": (network.check_addresses, "others can call this node where it says"),
-    "member": (external.check_members, "the nodes that it asks for its cluster answer"),
+    "address": (network.check_addresses, "the advertised addresses are usable"),
+    "member": (external.check_members, "the retry_join nodes are reachable"),
     "database": (external.check_database, "it lets this node in, if the storage needs one"),
     "seal": (external.check_seal, "it works"),
 }

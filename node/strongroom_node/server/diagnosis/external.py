@@ -40,7 +40,7 @@ def check_members(config: ServerConfig) -> Iterator[Finding]:
             socket.create_connection((parts.hostname, parts.port or API_PORT), CONNECT_TIMEOUT_SECONDS).close()
         except OSError as error:
             reason = error.strerror or "no answer"
-            repair = "Start that node, or correct retry_join. Else ask for the name and the firewall between the two."
+            repair = "Start that node, or correct retry_join. Otherwise check DNS and the firewall between the nodes."
             yield warning("member", f"{address} cannot be reached: {reason}", repair)
 
 

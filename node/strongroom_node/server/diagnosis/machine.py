@@ -24,7 +24,7 @@ _REMOTE: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nf
 _OF_THE_DISK: Final = "lost+found"
 """A root-owned directory at the top of a dedicated file system; the ownership check skips it."""
 
-_OWN: Final = "If the server was started by somebody else once, such as root: chown -R USER_OF_THE_SERVER {folder}"
+_OWN: Final = "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {folder}"
 
 _MOUNTS: Final = Path("/proc/self/mountinfo")
 
@@ -68,12 +68,12 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
             yield failure("storage", str(error), "See whether this is the configuration of another machine.")
     disk = shutil.disk_usage(there)
     if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
-        text = f"only {disk.free >> 20} MiB are free at {there}, so that writes are refused soon"
-        yield failure("storage", text, "Make room, or give it a larger disk.")
+        text = f"only {disk.free >> 20} MiB are free at {there}, so writes will soon be rejected"
+        yield failure("storage", text, "Free disk space, or use a larger disk.")
     kind = find_file_system_type(there.resolve(), _MOUNTS.read_text(errors="replace"))
     if kind in _REMOTE:
-        text = f"{there} is on another machine's disk ({kind}), where the store can be damaged"
-        yield failure("storage", text, "Use a disk of this machine. The cluster keeps the copies.")
+        text = f"{there} is on another machine's disk ({kind}), where the store can become corrupt"
+        yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
     elif kind in {"tmpfs", "ramfs"}:
         text = f"{there} is in memory ({kind}), and empty when the machine has been restarted"
         yield warning("storage", text, "Use a disk.")
@@ -96,7 +96,7 @@ def check_directory(folder: Path) -> Finding | None:
     """Return a failure if a directory can be neither used nor created, otherwise None."""
     there = find_existing_ancestor(folder)
     if not there.is_dir():
-        return failure("storage", f"{there} is a file, not a folder", "Name another path, or move the file away.")
+        return failure("storage", f"{there} is a file, not a directory", "Set another path, or move the file.")
     if not os.access(there, os.W_OK | os.X_OK):
         text = f"{there} cannot be written by this user"
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {folder}"

@@ -50,10 +50,10 @@ def _check_bind(address: str) -> Iterator[Finding]:
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             repair = f"Nothing, if this server is running now. Else see who it is: ss -ltnp 'sport = :{port}'"
-            yield warning(about, "somebody listens there already", repair)
+            yield warning(about, "the address is already in use", repair)
         else:
             text = f"nothing can listen there: {error.strerror}"
-            yield failure(about, text, "Name an address of this machine, and a port that its user may take.")
+            yield failure(about, text, "Use a local address, and a port that the server's user may bind.")
 
 
 def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[Finding]:
@@ -69,17 +69,17 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     now, ends = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
     renew = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
-        renew = "Start the server and unseal it: it asks for another one by itself."
+        renew = "Start the server and unseal it: it requests a new one automatically."
     if ends <= now:
-        yield failure(about, f"its certificate ended on {ends:%Y-%m-%d}, so that no client connects", renew)
+        yield failure(about, f"its certificate expired on {ends:%Y-%m-%d}, so that no client connects", renew)
     elif certificate.not_valid_before_utc > now:
-        text = f"its certificate begins on {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
+        text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
         yield failure(about, text, "Look at the clock of this machine: timedatectl")
     elif ends <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
-        yield warning(about, f"its certificate ends on {ends:%Y-%m-%d}", renew)
+        yield warning(about, f"its certificate expires on {ends:%Y-%m-%d}", renew)
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"its certificate does not name {public_host}, where api_addr sends clients"
-        yield warning(about, text, "Have a certificate made with that name, or change api_addr.")
+        yield warning(about, text, "Issue a certificate for that name, or change api_addr.")
 
 
 def is_valid_for_host(certificate: x509.Certificate, host: str) -> bool:
@@ -120,7 +120,7 @@ def check_addresses(config: ServerConfig) -> Iterator[Finding]:
     if not is_alone:
         yield from _check_cluster_port(config)
     if config.api_addr.startswith("http://") and has_tls:
-        yield warning("address", "api_addr begins with http, and the listener has TLS", "Let it begin with https.")
+        yield warning("address", "api_addr begins with http, and the listener has TLS", "Change the scheme to https.")
 
 
 def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:

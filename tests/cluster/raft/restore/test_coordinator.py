@@ -206,7 +206,7 @@ def test_a_leader_that_is_cut_off_gives_up_and_says_so() -> None:
     asked = Asked(world, first)
     world.run_for(4)
     assert (asked.index, asked.fates) == (0, [])
-    assert "does not lead" in asked.reason
+    assert "the leader" in asked.reason
     assert not first.disk.stages
     world.heal()
     world.check()
@@ -236,7 +236,7 @@ def test_nodes_that_cannot_keep_it_are_named() -> None:
     first = elected(world)
     asked = Asked(world, first)
     world.run_for(4)
-    assert "cannot keep the snapshot" in asked.reason
+    assert "cannot store the snapshot" in asked.reason
     assert not asked.index
     assert not any(node.disk.stages for node in world.nodes.values())
 

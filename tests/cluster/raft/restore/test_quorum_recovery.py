@@ -166,10 +166,10 @@ def test_a_damaged_rescue_refuses_to_start(tmp_path: Path) -> None:
     good = path.read_bytes()
     for at in range(len(good)):
         path.write_bytes(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :])
-        with pytest.raises(QuorumRecoveryRejected, match="damaged"):
+        with pytest.raises(QuorumRecoveryRejected, match="corrupt"):
             load_quorum_recovery(tmp_path, OLD)
         path.write_bytes(good[:at])
-        with pytest.raises(QuorumRecoveryRejected, match="damaged"):
+        with pytest.raises(QuorumRecoveryRejected, match="corrupt"):
             load_quorum_recovery(tmp_path, OLD)
 
 

@@ -308,7 +308,7 @@ async def test_a_request_that_saw_two_states_is_not_answered(node, archive, monk
     monkeypatch.setattr(node.cluster.gateway, "_run", slow)
     error = await node.refusal("read", "cubbyhole/k")
     assert isinstance(error, Unavailable)
-    assert "restored while" in error.messages[0]
+    assert "restored during" in error.messages[0]
     assert (await node.ask("read", "cubbyhole/k")).data == {"value": "saved"}
 
 

@@ -110,7 +110,7 @@ async def test_a_store_that_is_replaced_breaks_it_off(node):
     stream = await pieces(node)
     await anext(stream)
     await node.ask("update", SNAPSHOT, upload=Body(archive))
-    with pytest.raises(Unavailable, match="broken off"):
+    with pytest.raises(Unavailable, match="aborted"):
         await whole(stream)
     stream.close()
     assert moments(node) == 0
@@ -121,7 +121,7 @@ async def test_sealing_breaks_it_off(node):
     await anext(stream)
     await node.core.keeper.seal()
     assert moments(node) == 0
-    with pytest.raises(Unavailable, match="broken off"):
+    with pytest.raises(Unavailable, match="aborted"):
         await anext(stream)
     with pytest.raises(Sealed):
         await node.ask("read", SNAPSHOT)

@@ -77,7 +77,7 @@ async def test_the_servers_words_are_shown_but_not_all_it_could_say(server):
     hostile = f"a\n\x1b[31mb {TOKEN} " + "x" * 5000
     server.answer("POST", "x", {"errors": [hostile, "second"]}, 503)
     told = await failure(server, SealUnavailable)
-    assert told.startswith("the server answers 503: a [31mb <token> xxx")
+    assert told.startswith("the server returned 503: a [31mb <token> xxx")
     assert len(told) < 250
     assert told.isprintable()
 
@@ -87,7 +87,7 @@ async def test_the_servers_words_are_shown_but_not_all_it_could_say(server):
 )
 async def test_what_is_no_answer_of_an_api(server, body):
     server.answer("POST", "x", body)
-    assert await failure(server, SealUnavailable) == "the answer is not a transit engine's"
+    assert await failure(server, SealUnavailable) == "the response is not a valid transit response"
 
 
 async def test_an_endless_answer_is_not_read_to_its_end(server):
@@ -125,7 +125,7 @@ async def test_one_that_accepts_and_says_nothing(monkeypatch):
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
-        with pytest.raises(SealUnavailable, match="no answer in"):
+        with pytest.raises(SealUnavailable, match="no response in"):
             await client(f"http://127.0.0.1:{silent.getsockname()[1]}").post("x", {})
 
 

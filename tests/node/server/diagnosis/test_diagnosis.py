@@ -17,7 +17,7 @@ from strongroom_node.server.diagnosis import diagnose
 from strongroom_node.server.diagnosis.machine import check_ownership, find_file_system_type
 from strongroom_node.server.membership import VOTER_FILE
 
-RENEWED_BY_ITSELF = "Start the server and unseal it: it asks for another one by itself."
+RENEWED_BY_ITSELF = "Start the server and unseal it: it requests a new one automatically."
 
 
 class Place:
@@ -124,12 +124,12 @@ def break_seal(place):
     [
         (misspell, "warning", "configuration", "did you mean tls_min_version?", ""),
         (break_syntax, "failure", "configuration", "server.hcl:1", "Correct"),
-        (end_certificate, "failure", "listener", "its certificate ended on", "SIGHUP"),
-        (end_certificate_soon, "warning", "listener", "its certificate ends on", "SIGHUP"),
-        (begin_certificate_later, "failure", "listener", "its certificate begins on", "clock"),
+        (end_certificate, "failure", "listener", "its certificate expired on", "SIGHUP"),
+        (end_certificate_soon, "warning", "listener", "its certificate expires on", "SIGHUP"),
+        (begin_certificate_later, "failure", "listener", "its certificate is not valid before", "clock"),
         (name_somebody_else, "warning", "listener", "does not name localhost", "api_addr"),
         (mix_keys, "failure", "listener", "does not belong to the certificate", "files"),
-        (put_file_in_place_of_folder, "failure", "storage", "is a file, not a folder", "another path"),
+        (put_file_in_place_of_folder, "failure", "storage", "is a file, not a directory", "another path"),
         (take_the_data_of_another, "failure", "storage", 'has the data of the node "one"', "another machine"),
         (name_wildcard, "warning", "address", "no address that anybody can call", "Set api_addr"),
         (lose_log_folder, "failure", "log", "nowhere does not exist", "install -d"),
