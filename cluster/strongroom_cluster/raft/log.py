@@ -278,15 +278,6 @@ class RaftLog:
         self.core.restoration.begin(stage, lambda at: resolve_proposal(acknowledged, at), appended, failed)
         return await acknowledged
 
-    def is_caught_up(self, node: str, lag_entries_max: int = 0) -> bool:
-        """Return whether a node lags by at most `lag_entries_max` entries. Always False except on the leader."""
-        progress = self.core.configuration.progress.get(node)
-        return (
-            self.core.raft.is_leader
-            and progress is not None
-            and (progress.acked > 0 and progress.acked + lag_entries_max >= self._journal.last_index)
-        )
-
     async def transfer_leadership(self, target: str | None = None) -> bool:
         """Transfer leadership to a voter and return whether this node is no longer leader."""
         try:

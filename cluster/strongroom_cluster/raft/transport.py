@@ -140,11 +140,6 @@ class MTLSTransport:
         self._links.clear()
         await asyncio.gather(*dialers, return_exceptions=True)
 
-    @property
-    def connected_peers(self) -> set[str]:
-        """Return the IDs of the connected peers."""
-        return set(self._links)
-
     def send(self, peer: str, message: Message) -> None:
         """Send a message, or drop it if there is no connection or the peer has stopped reading."""
         link = self._links.get(peer)

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.memory_snapshots import MemorySnapshots
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.raft.restore import installation, intent
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
-    MemorySnapshots,
     RaftFileJournal,
     finish_installation,
 )

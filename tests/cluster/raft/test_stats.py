@@ -7,7 +7,7 @@ import pytest
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft.stats import PeerTraffic, RaftStats
 
-from .test_store import fill, started
+from .test_store import fill, is_caught_up, started
 
 
 def test_a_new_one_has_counted_nothing() -> None:
@@ -71,7 +71,7 @@ async def test_a_snapshot_is_counted_at_both_ends(cluster, until, monkeypatch):
         await fill(leader, 10, start=start, size=4000)
     new = await cluster.start("n9", bootstrap=False)
     await leader.log.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
-    await until(lambda: leader.log.is_caught_up("n9"))
+    await until(lambda: is_caught_up(leader.log, "n9"))
     assert (leader.log.stats.snapshots_sent, new.log.stats.snapshots_received) == (1, 1)
     assert leader.log.stats.snapshot_send_seconds.total > 0
     assert new.log.stats.snapshot_receive_seconds.total > 0

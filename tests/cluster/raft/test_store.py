@@ -20,6 +20,11 @@ from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StoreCo
 ROOT_KEY = bytes(range(32))
 
 
+def is_caught_up(log, node_id: str) -> bool:
+    """Return whether the log's node leads and `node_id` has acknowledged all of its entries."""
+    return any(peer.node_id == node_id and peer.last_index >= log.last_index for peer in log.list_peers())
+
+
 async def fill(store, count, start=0, size=10):
     barrier = store.barrier
     if not barrier.keyring.is_initialized:
@@ -112,7 +117,7 @@ async def test_a_learner_catches_up_by_snapshot_and_votes(cluster, until, monkey
     assert leader.log.core.journal.base_index > 5
     new = await cluster.start("n9", bootstrap=False)
     await changed(cluster, lambda members: members.with_learner("n9", cluster.addresses["n9"]))
-    await until(lambda: any(store.log.is_caught_up("n9") for store in cluster.stores.values()))
+    await until(lambda: any(is_caught_up(store.log, "n9") for store in cluster.stores.values()))
     assert read(new, 299) is not None
     assert new.log.core.journal.base_index > 5
     assert not new.log.core.configuration.is_voter

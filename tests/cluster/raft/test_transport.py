@@ -26,6 +26,10 @@ from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MTLSTransport
 AUTHORITY = generate_ca(time.time())
 
 
+def connected_peers(transport: MTLSTransport) -> set[str]:
+    return set(transport._links)
+
+
 class Ear:
     leader: str | None = None
     is_membership_current = True
@@ -434,7 +438,7 @@ async def test_a_server_with_another_name_is_not_talked_to() -> None:
     async with asyncio.timeout(60):
         while node.refusals.count == 0:
             await asyncio.sleep(0.01)
-    assert not node.connected_peers
+    assert not connected_peers(node)
     await node.end()
     await other.end()
 
@@ -446,12 +450,12 @@ async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypa
     dialed.begin(ears[0])
     node = make("n2", n1=f"127.0.0.1:{dialed.port}")
     node.begin(ears[1])
-    await until(ears[0], lambda: dialed.connected_peers)
+    await until(ears[0], lambda: connected_peers(dialed))
     # Somebody with the stolen key of the old authority is connected as another member.
     dialed.set_peers({"n2": "127.0.0.1:1", "n3": "127.0.0.1:1"})
     reader, writer = await asyncio.open_connection("127.0.0.1", dialed.port, ssl=client("n3"), server_hostname="x")
     writer.write(frame(GREETING))
-    await until(ears[0], lambda: "n3" in dialed.connected_peers)
+    await until(ears[0], lambda: "n3" in connected_peers(dialed))
     new = generate_ca(time.time())
     for party in (dialed, node):
         renewed = issue_node_certificate(new, party.name, time.time())
@@ -459,7 +463,7 @@ async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypa
         party.renew(renewed)
     async with asyncio.timeout(5):
         await reader.read()  # until it is hung up
-    await until(ears[0], lambda: ears[0].events.count("+n2") == 2 and dialed.connected_peers == {"n2"})
+    await until(ears[0], lambda: ears[0].events.count("+n2") == 2 and connected_peers(dialed) == {"n2"})
     await until(ears[1], lambda: ears[1].events == ["+n1", "-n1", "+n1"])
     writer.close()
     await node.end()

@@ -24,7 +24,6 @@ from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
 from strongroom_cluster.raft.restore.intent import read_intent, write_intent
 from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
 from strongroom_cluster.recovery import StoreDirectory
-from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StorageError
@@ -258,62 +257,3 @@ class FileSnapshotWriter:
         for index, path in list_checkpoints(self._folder).items():
             if index < self.index:
                 shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint
-
-
-class MemorySnapshots:
-    """Snapshots of an in-memory store."""
-
-    def __init__(self, backend: InmemBackend, machine: StateMachine) -> None:
-        self._backend = backend
-        self._machine = machine
-
-    def open_reader(self) -> SnapshotStreamReader:
-        """Open a reader on the current state."""
-        machine = self._machine
-        return SnapshotStreamReader(
-            self._backend.open_read_view(), machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES
-        )
-
-    def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "MemoryWriter":
-        """Open a writer for an incoming snapshot."""
-        return MemoryWriter(self._backend, index, term, installed)
-
-
-class MemoryWriter:
-    """An incoming snapshot that is held in memory."""
-
-    def __init__(self, backend: InmemBackend, index: int, term: int, installed: Callable[[], None]) -> None:
-        self.index, self.offset, self.stored = index, 0, 0
-        self._term = term
-        self._backend = backend
-        self._installed = installed
-        self._parser = SnapshotParser()
-        self._records: list[tuple[bytes, bytes]] = []
-        self.failure: BaseException | None = None
-
-    def write(self, data: bytes, stored: Callable[[], None]) -> None:
-        """Parse the next chunk and call `stored`."""
-        self.offset = self.stored = self.offset + len(data)
-        try:
-            self._records += self._parser.feed(data)
-        except SnapshotInvalid as error:
-            self.failure = error
-        stored()
-
-    def finish(self, done: Callable[[BaseException | None], None]) -> None:
-        """Verify the hash, then call `done`."""
-        is_right = self._parser.is_complete and (self._parser.index, self._parser.term) == (self.index, self._term)
-        done(self.failure or (None if is_right else SnapshotInvalid("the snapshot is truncated")))
-
-    def install(self) -> None:
-        """Replace the store's content with the snapshot."""
-        moment = self._backend.open_read_view()
-        self._backend.apply([*((key, None) for key, _ in moment.items()), *self._records])
-        self._installed()
-
-    def clear(self) -> None:
-        """Do nothing: there are no files to delete."""
-
-    def close(self) -> None:
-        """Discard the snapshot."""
-        self._records = []
