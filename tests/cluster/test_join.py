@@ -74,7 +74,7 @@ def test_an_answer_counts_once(challenger: JoinChallenger) -> None:
 
 def test_a_wrong_answer_does_not_spoil_the_right_one(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
-    with pytest.raises(JoinRejected, match="wrong"):
+    with pytest.raises(JoinRejected, match="is invalid"):
         challenger.verify_proof(challenge, bytes(32), NEW, 101.0)
     challenger.verify_proof(challenge, solve_challenge(KEY, challenge, NEW), NEW, 101.0)
 
@@ -92,7 +92,7 @@ def test_a_challenge_expires(challenger: JoinChallenger) -> None:
 def test_an_answer_speaks_for_what_it_named(challenger: JoinChallenger, other: JoinCandidate) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, NEW)
-    with pytest.raises(JoinRejected, match="wrong"):
+    with pytest.raises(JoinRejected, match="is invalid"):
         challenger.verify_proof(challenge, proof, other, 101.0)
 
 
@@ -102,7 +102,7 @@ def test_a_challenge_is_for_one_node(challenger: JoinChallenger) -> None:
         solve_challenge(KEY, challenge, NEW)
     # Even a holder of the key cannot use it under another name.
     nonce = joining._read_challenge(challenger._salts[0].aead, challenge)[0]
-    with pytest.raises(JoinRejected, match="wrong"):
+    with pytest.raises(JoinRejected, match="is invalid"):
         challenger.verify_proof(challenge, joining._proof(nonce, NEW), NEW, 101.0)
 
 

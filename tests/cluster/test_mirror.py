@@ -37,7 +37,7 @@ for line in sys.stdin:
         StateMachine(other).apply(1, 1, encode_write([(b"k", b"\\0restored")]))
         other.sync()
         other.close()
-        backend.adopt(folder / "other" / "data.mdb")
+        backend.replace_with(folder / "other" / "data.mdb")
         machine.reload()
     print("done", flush=True)
 """

@@ -40,7 +40,7 @@ def test_a_majority_of_the_other_voters_must_say_so(nodes: int, needed: int) -> 
     assert not node.configuration.is_removed
     assert len([entry for entry in logs if entry["log_level"] == "warning"]) == 1
     answers: list[int | None] = []
-    node.read(answers.append)
+    node.request_read_index(answers.append)
     assert answers == [None]
     node.receive(leader.name, wire.AppendEntries(leader.raft.term, 0, 1, 1, (), 1))
     assert not node.configuration.is_excluded

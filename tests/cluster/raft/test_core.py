@@ -71,7 +71,7 @@ def test_a_leader_that_is_cut_off_steps_down_and_answers_no_read() -> None:
     world._cut = {(old.name, other) for other in others} | {(other, old.name) for other in others}
     answers: list[int | None] = []
     fates: list[int | None] = []
-    old.read(answers.append)
+    old.request_read_index(answers.append)
     lost = old.propose(msgpack.packb(("r", 2)), fates.append)
     world.run_for(0.4)
     assert not old.raft.is_leader
@@ -112,7 +112,7 @@ def test_one_change_of_members_at_a_time_and_never_the_leader() -> None:
     assert removed is not None
     assert removed.configuration.is_removed
     answers: list[int | None] = []
-    removed.read(answers.append)
+    removed.request_read_index(answers.append)
     assert answers == [None]
 
 

@@ -17,7 +17,7 @@ def flight_of(count: int) -> tuple[InFlightProposals, list[asyncio.Future[int]],
     given_up: list[int] = []
     stats, loop = RaftStats(), asyncio.get_running_loop()
     flight = InFlightProposals(
-        SimpleNamespace(timings=RaftTimings(), stats=stats), SimpleNamespace(give_up=given_up.append)
+        SimpleNamespace(timings=RaftTimings(), stats=stats), SimpleNamespace(abandon_proposal=given_up.append)
     )
     answers = [loop.create_future() for _ in range(count)]
     for index, answer in enumerate(answers, 1):

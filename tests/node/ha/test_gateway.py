@@ -90,7 +90,7 @@ def committing(index: int, result=None, error: Exception | None = None):
 
     async def run(request: Request):
         ticket = WriteFuture()
-        CURRENT_WRITES.get().follow(ticket)
+        CURRENT_WRITES.get().track_write(ticket)
         ticket.resolve(index)
         if error is not None:
             raise error
@@ -237,7 +237,7 @@ async def test_a_refused_write_goes_to_the_next_active_node() -> None:
 
     async def run(request):
         ticket = WriteFuture()
-        CURRENT_WRITES.get().follow(ticket)
+        CURRENT_WRITES.get().track_write(ticket)
         ticket.fail(NotActive("lost"))
         harness.active_term = 0
         ticket.result()
@@ -255,7 +255,7 @@ async def test_what_may_have_happened_is_never_sent_on(fate) -> None:
 
     async def run(request):
         ticket = WriteFuture()
-        CURRENT_WRITES.get().follow(ticket)
+        CURRENT_WRITES.get().track_write(ticket)
         if fate == "committed":
             ticket.resolve(3)
         elif fate == "uncertain":
