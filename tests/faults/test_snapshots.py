@@ -102,7 +102,7 @@ def test_who_watches_sees_what_happens_at_other_nodes(trio: KVCluster) -> None:
     ((restored,),) = (one["changed"].values() for one in answers([watch(leader, None)]))
     waiting = [watch(leader, restored)]
     assert leader.ask("PUT", "sys/step-down").status == 204
-    assert answers(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is active no more; ask again"}]
+    assert answers(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
 
 
 def test_a_standby_sends_restores_to_the_active_node(trio: KVCluster) -> None:
