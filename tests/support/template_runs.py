@@ -17,7 +17,7 @@ from support.template_values import render_or_fail
 
 BAO = Path(sys.executable).with_name("bao")
 
-_ERROR = re.compile(r"template: [^:]*:(\d+)(?::(\d+))?: (.*)", re.DOTALL)
+_ERROR = re.compile(r"(?<![\w-])template: [^:]*:(\d+)(?::(\d+))?: (.*)", re.DOTALL)
 
 
 class File(NamedTuple):
