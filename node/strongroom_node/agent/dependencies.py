@@ -111,9 +111,10 @@ class DependencyStore:
             while True:
                 token = await self._auth.wait_for_token()
                 try:
-                    await self._watch(entry)
                     entry.outdated.clear()
-                    fetched = await self._fetcher.fetch(entry.dependency, token)
+                    api_path = await self._fetcher.find_api_path(entry.dependency)
+                    await self._watch(entry, api_path)
+                    fetched = await self._fetcher.fetch(entry.dependency, token, api_path)
                 except (ClientError, LocalError) as error:
                     is_forbidden = isinstance(error, RequestFailed) and error.status == 403
                     if not is_forbidden or await self._auth.renewer.check_token(token):
@@ -127,16 +128,14 @@ class DependencyStore:
         finally:
             entry.stop_watching()
 
-    async def _watch(self, entry: _Entry) -> None:
+    async def _watch(self, entry: _Entry, path: str) -> None:
         """Start watching before the first read, so that no change can fall between the read and the watch."""
-        if entry.fetched is not None and entry.fetched.refresh.kind == "lease":
-            return
-        entry.outdated.clear()
-        path = await self._fetcher.find_watch_path(entry.dependency)
-        if path != entry.watch_path:
+        is_leased = entry.fetched is not None and entry.fetched.refresh.kind == "lease"
+        if path != entry.watch_path and not is_leased:
             entry.stop_watching()
             entry.watch_path, entry.subscription = path, self._watcher.watch_path(path, on_change=entry.outdated.set)
             await entry.outdated.wait()
+            entry.outdated.clear()
 
     def _publish(self, entry: _Entry, fetched: Fetched) -> None:
         previous, entry.fetched, entry.expires_at = entry.fetched, fetched, math.inf

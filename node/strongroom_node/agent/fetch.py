@@ -59,30 +59,29 @@ class Fetcher:
         self._session = session
         self._certificate_destinations: set[str] = set()
 
-    async def find_watch_path(self, dependency: Dependency) -> str:
-        """Return the API path to watch for a read or a listing, or "" for any other dependency."""
+    async def find_api_path(self, dependency: Dependency) -> str:
+        """Return the API path of a read or a listing, or "" for any other dependency."""
         if isinstance(dependency, SecretRead):
             return (await self._session.mounts.resolve(dependency.path)).to_data_path(dependency.path)
         if isinstance(dependency, SecretList):
             return (await self._session.mounts.resolve(dependency.path)).to_list_path(dependency.path)
         return ""
 
-    async def fetch(self, dependency: Dependency, token: str) -> Fetched:
-        """Fetch a dependency with the given token, to which any lease will belong."""
+    async def fetch(self, dependency: Dependency, token: str, api_path: str) -> Fetched:
+        """Fetch a dependency with a token, to which any lease will belong. `api_path` is from `find_api_path`."""
         match dependency:
             case SecretRead():
-                return await self._read(dependency, token)
+                return await self._read(dependency, token, api_path)
             case SecretWrite():
                 return await self._write(dependency, token)
             case SecretList():
-                return await self._list(dependency, token)
+                return await self._list(dependency, token, api_path)
             case PKICertificate():
                 return self._reuse_certificate(dependency) or await self._issue_certificate(dependency, token)
             case _:
                 return await self._load_local(dependency)
 
-    async def _read(self, read: SecretRead, token: str) -> Fetched:
-        path = await self.find_watch_path(read)
+    async def _read(self, read: SecretRead, token: str, path: str) -> Fetched:
         try:
             return self._parse(await self._session.request("GET", path, query=dict(read.query), token=token))
         except NotFound:
@@ -97,8 +96,7 @@ class Fetcher:
         # Repeating a KV write would only add versions, and overwrite what others wrote since.
         return Fetched(fetched.value, _NEVER, fetched.envelope) if mount.type in ("kv", "generic") else fetched
 
-    async def _list(self, listing: SecretList, token: str) -> Fetched:
-        path = await self.find_watch_path(listing)
+    async def _list(self, listing: SecretList, token: str, path: str) -> Fetched:
         try:
             keys = (await self._session.request("GET", path, query={"list": "true"}, token=token)).data().get("keys")
         except NotFound as error:

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from strongroom_client import auth
 from strongroom_client.settings import Settings
-from strongroom_node.agent.config.schema import MethodConfig
+from strongroom_node.agent.config.schema import MethodConfig, VaultConfig
 
 _Builder = Callable[[Mapping[str, Any], str], auth.LoginMethod]
 
@@ -69,8 +69,10 @@ def build_login_method(method: MethodConfig) -> auth.LoginMethod:
     return _BUILDERS[method.type](method.settings, method.mount_path.removeprefix("auth/"))
 
 
-def build_login_settings(method: MethodConfig, settings: Settings) -> Settings:
-    """Return the connection settings for logins: the `cert` method may name a certificate and a CA of its own."""
+def build_login_settings(method: MethodConfig, vault: VaultConfig, settings: Settings) -> Settings:
+    """Return the connection settings for logins. A method may have its own namespace, and `cert` its own TLS files."""
+    if method.namespace and settings.namespace == vault.namespace:  # a flag or variable would take precedence
+        settings = settings._replace(namespace=method.namespace)
     if method.type != "cert":
         return settings
     if method.settings["ca_cert"]:

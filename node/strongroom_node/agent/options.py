@@ -32,7 +32,7 @@ def apply_overrides(config: AgentConfig, options: AgentOptions) -> AgentConfig:
     return replace(config, vault=vault, **options.overrides)
 
 
-def build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[str, str]:
+def _build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[str, str]:
     """Return the environment with the `vault` block as the default of each connection variable."""
     vault = config.vault
     has_ca = any(variable(environ, name) for name in ("CACERT", "CACERT_BYTES", "CAPATH"))
@@ -52,5 +52,5 @@ def build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[s
 
 def build_settings(config: AgentConfig, options: AgentOptions) -> Settings:
     """Return the settings for connections to the server. Raises SettingsInvalid."""
-    environ = build_environment(config, options.environ)
+    environ = _build_environment(config, options.environ)
     return options.parse_settings({name: value for name, value in environ.items() if name not in _IGNORED_VARIABLES})

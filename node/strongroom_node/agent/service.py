@@ -17,7 +17,7 @@ from strongroom_node.agent.dependencies import DependencyStore
 from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.login_methods import build_login_settings
 from strongroom_node.agent.metrics import AgentMetrics
-from strongroom_node.agent.options import AgentOptions, build_environment
+from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import AgentPlan, load_plan
 from strongroom_node.agent.reload import merge_reloaded
 from strongroom_node.agent.renderer import Renderer
@@ -58,7 +58,7 @@ class Agent:
         config = plan.config.auto_auth
         if config is None:
             return
-        session = self._open_session(build_login_settings(config.method, plan.settings), "auto-auth")
+        session = self._open_session(build_login_settings(config.method, plan.config.vault, plan.settings), "auto-auth")
         self.auth = AutoAuth(self.runtime, config, session)
         sinks = [Sink(self.runtime, sink, self.auth) for sink in config.sinks]
         self._parts += [self.auth.run, *(sink.run for sink in sinks)]
@@ -73,7 +73,7 @@ class Agent:
         session = self._open_session(plan.settings, "templating", config.template_config.max_connections_per_host)
         session.tokens = auth.renewer
         store = DependencyStore(self.runtime, session, auth)
-        commands = CommandRunner(self.runtime, build_environment(config, environ))
+        commands = CommandRunner(self.runtime, environ)
         if config.exec is not None:
             self.supervisor = Supervisor(self.runtime, config.exec, environ)
             self._parts.append(self._exit_with_child)

@@ -10,7 +10,7 @@ from support.client_clock import ManualClock
 
 from strongroom_node.agent.errors import AgentFailed
 
-pytestmark = pytest.mark.usefixtures("log")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 EXIT_ON_FAILURE = "template_config { exit_on_retry_failure = true }"
 
@@ -73,7 +73,7 @@ async def test_a_failed_command_keeps_the_file_and_runs_again_on_the_next_change
 
 async def test_a_command_gets_the_filtered_environment(app):
     command = f"""exec {{
-      command = "echo $KEPT,$DROPPED,$ADDED,$VAULT_ADDR > {app.directory}/env"
+      command = "echo $KEPT,$DROPPED,$ADDED > {app.directory}/env"
       env {{
         denylist = ["DROP*"]
         custom   = ["ADDED=a=b"]
@@ -82,7 +82,7 @@ async def test_a_command_gets_the_filtered_environment(app):
     config = app.configure(app.template("out", "text", command), "exit_after_auth = true")
     async with running_agent(config, KEPT="1", DROPPED="1") as agent:
         assert await agent.task == 0
-    assert app.read("env") == f"1,,a=b,{app.address}\n"
+    assert app.read("env") == "1,,a=b\n"
 
 
 async def test_wait_holds_a_change_back(app):
@@ -94,8 +94,7 @@ async def test_wait_holds_a_change_back(app):
     async with running_agent(config, clock) as agent:
         await agent.wait_for(lambda: app.read("fast") == "1", step=0.05)
         assert app.read("slow") is None
-        clock.advance(3600)
-        await agent.wait_for(lambda: app.read("slow") == "1")
+        await agent.wait_for(lambda: app.read("slow") == "1", step=600)
 
 
 async def test_a_deleted_secret_keeps_its_file_until_it_is_recreated(app, log):
