@@ -157,6 +157,10 @@ acme-clients: $(READY) ## Build certbot, lego, acme-client and instant-acme, and
 
 READERS := .cache/pki-readers
 
+.PHONY: agent-full
+agent-full: $(READY) ## The agent through failovers, kills and a full disk, and side by side with OpenBao (three minutes)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/agent/test_cluster.py tests/node/agent/test_crashes.py tests/compat/test_agent_openbao.py
+
 .PHONY: pki-full
 pki-full: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (needs Go; several minutes)
 	@mkdir -p $(READERS)

@@ -110,6 +110,13 @@ class Application:
         return read(self.directory / name)
 
 
+def add_leased_secret(app: Application) -> str:
+    """Return a template that prints a lease ID. SSH one-time passwords have leases and need no external system."""
+    app.write(f"sys/mounts/{app.name}/ssh", type="ssh", config={"default_lease_ttl": "1000s"})
+    app.write(f"{app.name}/ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
+    return f'{{{{ with secret "{app.name}/ssh/creds/app" "ip=127.0.0.1" }}}}{{{{ .LeaseID }}}}{{{{ end }}}}'
+
+
 class RunningAgent:
     """An agent that runs as a task."""
 

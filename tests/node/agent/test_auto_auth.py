@@ -1,6 +1,10 @@
 """Auto-auth logs in with each method, backs off, and keeps its token valid."""
 
+import time
+
 import pytest
+from joserfc import jwt
+from joserfc.jwk import ECKey
 from support.agents import running_agent
 from support.client_clock import ManualClock
 
@@ -9,12 +13,12 @@ from strongroom_node.agent.config.schema import MethodConfig
 from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.login_methods import build_login_method
 
-pytestmark = pytest.mark.usefixtures("log")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 
 def build_auto_auth(app, method: str, config: str, more: str = "") -> str:
     return (
-        f'auto_auth {{\n method "{method}" {{\n mount_path = "auth/{app.name}-2"\n config = {{\n {config}\n}}\n}}\n'
+        f'auto_auth {{\n method "{method}" {{\n mount_path = "auth/{app.name}-2"\n exit_on_err = true\n config = {{\n {config}\n}}\n}}\n'
         f"{app.sink()} {more}\n}}"
     )
 
@@ -97,3 +101,20 @@ async def test_a_used_wrapped_secret_id_warns_once_and_waits_for_a_new_one(app, 
         wrap()
         await agent.wait_for(lambda: app.read("token"), step=1)
     assert log.getvalue().count("someone else may have read it") == 1
+
+
+@pytest.mark.parametrize(
+    ("method", "file_setting", "is_removed"), [("jwt", "path", True), ("kubernetes", "token_path", False)]
+)
+async def test_a_jwt_is_sent_with_its_role(app, method, file_setting, is_removed):
+    """Both methods send the same request, so a jwt mount can verify either."""
+    key = ECKey.generate_key("P-256")
+    app.write(f"sys/auth/{app.name}-2", type="jwt")
+    app.write(f"auth/{app.name}-2/config", jwt_validation_pubkeys=[key.as_pem(private=False).decode()])
+    app.write(f"auth/{app.name}-2/role/web", role_type="jwt", user_claim="sub", bound_subject="app")
+    (app.directory / "jwt").write_text(jwt.encode({"alg": "ES256"}, {"sub": "app", "iat": int(time.time())}, key))
+    config = f'role = "web"\n {file_setting} = "{app.directory}/jwt"'
+    async with running_agent(app.configure(build_auto_auth(app, method, config))) as agent:
+        await agent.wait_for(lambda: app.read("token"))
+    assert app.write("auth/token/lookup", token=app.read("token"))["meta"]["role"] == "web"
+    assert (app.read("jwt") is None) == is_removed

@@ -5,21 +5,15 @@ import time
 from collections import Counter
 
 import pytest
-from support.agents import running_agent
+from support.agents import add_leased_secret, running_agent
 from support.client_clock import ManualClock
+from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.loopback import LoopbackServer
 
 from strongroom_client.backoff import REQUEST_BACKOFF
 from strongroom_client.clock import SystemClock
 
-pytestmark = pytest.mark.usefixtures("log")
-
-
-def add_leased_secret(app) -> str:
-    """Return a template that prints a lease ID. SSH one-time passwords have leases and need no external system."""
-    app.write(f"sys/mounts/{app.name}/ssh", type="ssh", config={"default_lease_ttl": "1000s"})
-    app.write(f"{app.name}/ssh/roles/app", key_type="otp", default_user="app", cidr_list="127.0.0.0/8")
-    return f'{{{{ with secret "{app.name}/ssh/creds/app" "ip=127.0.0.1" }}}}{{{{ .LeaseID }}}}{{{{ end }}}}'
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 
 def add_pki(app) -> str:
@@ -192,3 +186,32 @@ async def test_a_busy_server_is_retried_after_the_right_delay(app, relay, status
             await clock.skip(delay)
             await agent.wait_for(lambda: app.read("out") == "MARKED", step=0.01)
     assert not rejections
+
+
+async def test_database_credentials_are_read_once_renewed_and_replaced_when_revoked(app, postgres):
+    mount = f"{app.name}/db"
+    app.write(f"sys/mounts/{mount}", type="database")
+    app.write(
+        f"{mount}/config/app",
+        plugin_name="postgresql-database-plugin",
+        connection_url=f"postgresql://{{{{username}}}}:{{{{password}}}}@{postgres.address}/{DATABASE}",
+        username=ADMIN,
+        password=ADMIN_PASSWORD,
+        allowed_roles="app",
+    )
+    app.write(f"{mount}/roles/app", db_name="app", default_ttl="900s", creation_statements='CREATE ROLE "{{name}}"')
+    contents = f'{{{{ with secret "{mount}/creds/app" }}}}{{{{ .LeaseID }}}}{{{{ end }}}}'
+    clock = ManualClock()
+    try:
+        async with running_agent(
+            app.configure(app.template("a", contents), app.template("b", contents)), clock
+        ) as agent:
+            lease = await wait_for_new(agent, app, "a", step=0.01)
+            clock.advance(600)
+            await agent.wait_for(lambda: app.write("sys/leases/lookup", lease_id=lease)["last_renewal"])
+            assert len(app.root.call("LIST", f"sys/leases/lookup/{mount}/creds/app/").data()["keys"]) == 1
+            assert (app.read("a"), app.read("b")) == (lease, lease)
+            app.write("sys/leases/revoke", lease_id=lease)
+            await wait_for_new(agent, app, "a", lease, step=0.01)
+    finally:
+        app.root.call("DELETE", f"sys/mounts/{mount}")

@@ -9,6 +9,8 @@ import pytest
 from support.agents import agent_process
 from support.server import BINARY, free_port
 
+pytestmark = pytest.mark.integration
+
 ALLOWED_MODULES = re.compile(
     r"(strongroom_client|h11|msgspec|structlog|typing_extensions)(\..*)?|strongroom_cluster(\.tcp_ports)?"
     r"|strongroom_node(\.(agent|cli|config|gotemplate|hcl|process)(\..*)?|\.sdk(\.(durations|sizes))?|\.version"

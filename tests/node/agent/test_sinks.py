@@ -9,7 +9,7 @@ from support.sink_recipient import Recipient
 
 from strongroom_node.agent.errors import AgentFailed
 
-pytestmark = pytest.mark.usefixtures("log")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 
 async def run_once(app, auto_auth, **environ):

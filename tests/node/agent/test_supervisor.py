@@ -11,7 +11,7 @@ from support.client_clock import ManualClock
 
 from strongroom_node.agent.errors import AgentFailed
 
-pytestmark = pytest.mark.usefixtures("log")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 LOOP = 'echo "start $INHERITED $VALUE" >> events; while :; do sleep 0.05; done'
 

@@ -69,6 +69,7 @@ def test_the_subcommand_is_completed():
     assert list_candidates("vault agent gen") == ["generate-config"]
 
 
+@pytest.mark.integration
 async def test_a_generated_configuration_runs(strongroom, dev_server, tmp_path):
     app = Application(dev_server.address, dev_server.token, tmp_path)
     app.write(f"secret/data/{app.name}/db", data={"user": "a", "pass-word": "b", 'pass "${word}': "c"})

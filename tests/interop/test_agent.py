@@ -1,0 +1,18 @@
+"""Our agent against a Vault server."""
+
+import pytest
+from support.agent_suite import AgentSuite
+from support.conda import find_program
+from support.server import running_dev
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module")
+def server():
+    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as server:
+        yield server
+
+
+class TestAgainstVault(AgentSuite):
+    pass
