@@ -41,6 +41,10 @@ def test_first_secret(tmp_path):
     run_steps(read_steps(TUTORIALS / "first-secret.md"), tmp_path, build_environment())
 
 
+def test_agent(tmp_path):
+    run_steps(read_steps(TUTORIALS / "agent.md"), tmp_path, build_environment())
+
+
 def test_cluster(tmp_path):
     run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
 
