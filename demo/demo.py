@@ -1,4 +1,4 @@
-"""The main job, from nothing: three nodes become a cluster, are used, and lose their leader while clients write.
+"""The main job, from nothing: three nodes become a cluster, lose their leader under load, and serve an agent.
 
 `make demo` runs it; with `make demo-postgresql` a database keeps everything. Each leaves the servers running, and
 `make stop-demo` ends them. What it leaves is in run/demo/.
@@ -31,6 +31,25 @@ path "secret/data/team/*"     { capabilities = ["create", "read", "update"] }
 path "secret/metadata/team/*" { capabilities = ["list"] }
 """
 CREATION = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
+AGENT_CONFIGURATION = """\
+vault {
+  address = "ADDRESS"
+}
+auto_auth {
+  method "approle" {
+    config = {
+      role_id_file_path   = "role-id"
+      secret_id_file_path = "secret-id"
+    }
+  }
+}
+template {
+  destination = "app.conf"
+  perms       = "0600"
+  contents    = <<END
+password = {{ with secret "secret/team/db" }}{{ .Data.data.password }}{{ end }}
+END
+}"""
 
 
 def say(text: str) -> None:
@@ -243,6 +262,25 @@ def look_at_the_disks(nodes: Nodes, password: str, token: str, database: Postgre
     detail(f"{size:,} bytes in {len(content)} files; neither the password nor the root token is in them")
 
 
+def render_with_the_agent(nodes: Nodes, token: str, password: str) -> None:
+    client = hvac.Client(url=nodes.front, token=token)
+    client.sys.enable_auth_method("approle")
+    client.auth.approle.create_or_update_approle("app", token_policies=["team"], token_ttl="1h")
+    nodes.write_private("role-id", client.auth.approle.read_role_id("app")["data"]["role_id"])
+    nodes.write_private("secret-id", client.auth.approle.generate_secret_id("app")["data"]["secret_id"])
+    config = nodes.write_private("agent.hcl", AGENT_CONFIGURATION.replace("ADDRESS", nodes.front))
+    detail(config.read_text())
+    say("\n     $ strongroom agent -config=agent.hcl &")
+    nodes.start_agent(config)
+    file = nodes.run / "app.conf"
+    nodes.wait(lambda: file.exists() and password in file.read_text(), "the agent writes its file")
+    detail(f"  app.conf: {file.read_text()}")
+    command(nodes.front, token, "kv", "patch", "secret/team/db", "password=rotated")
+    changed = time.monotonic()
+    nodes.wait(lambda: "rotated" in file.read_text(), "the agent rewrites its file")
+    detail(f"  app.conf: {file.read_text().strip()}   ({(time.monotonic() - changed) * 1000:.0f} ms later)")
+
+
 def run(folder: Path | None = None) -> None:
     """`folder` has the programs of a PostgreSQL that is to keep everything."""
     if stop_left_over(RUN):
@@ -283,6 +321,9 @@ def run(folder: Path | None = None) -> None:
 
     step(10, "Look at the disks")
     look_at_the_disks(nodes, password, token, database)
+
+    step(11, "Let an agent keep the secret in a file, and change the secret")
+    render_with_the_agent(nodes, token, password)
     goodbye(nodes)
 
 
@@ -290,7 +331,7 @@ def goodbye(nodes: Nodes) -> None:
     where = RUN.relative_to(PROJECT)
     addresses = ", ".join(node.address for node in nodes.nodes)
     say(f"""
-The servers keep running.
+The servers and the agent keep running.
   address     {nodes.front}   (a load balancer before {addresses})
   web UI      {nodes.front}/ui/
   root token  in {where}/token, readable by you only
@@ -298,6 +339,7 @@ The servers keep running.
   try         export VAULT_ADDR={nodes.front} VAULT_TOKEN=$(cat {where}/token)
               .venv/bin/strongroom kv get -mount=secret team/db
               .venv/bin/strongroom operator members
+  agent       keeps {where}/app.conf current; try: .venv/bin/strongroom kv patch secret/team/db password=mine
   drill       {nodes.drill_command}
   stop        make stop-demo""")
 

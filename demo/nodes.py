@@ -180,6 +180,11 @@ class Nodes:
         self._spawn("postgres", server.command, **server.options)
         self.wait(server.is_ready, "PostgreSQL takes connections")
 
+    def start_agent(self, config: Path) -> None:
+        """Start an agent. The caller's Vault variables would override its configuration, so it does not get them."""
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
+        self._spawn("agent", [BINARY, "agent", f"-config={config}"], env=environment, cwd=self.run)
+
     def _spawn(self, name: str, command: list[str | Path], **options: Any) -> None:
         with (self.run / f"{name}.log").open("ab") as log:
             process = subprocess.Popen(
@@ -227,7 +232,7 @@ class Nodes:
 
     def stop(self) -> bool:
         """End everything; whether something ran."""
-        names = ["balancer", *(node.name for node in self.nodes), "postgres"]
+        names = ["agent", "balancer", *(node.name for node in self.nodes), "postgres"]
         running = {name: pid for name in names if (pid := self.pid(name)) is not None}
         for pid in running.values():
             os.kill(pid, signal.SIGTERM)
