@@ -4,6 +4,7 @@ import importlib
 import sys
 
 PROGRAMS = {
+    "agent": "benchmarks.macro.agent",
     "compare": "benchmarks.macro.compare",
     "authority": "benchmarks.macro.authority",
     "check": "benchmarks.macro.check",
