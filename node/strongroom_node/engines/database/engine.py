@@ -87,7 +87,7 @@ class DatabaseEngine(Engine):
             raise BadRequest(f'password policy "{name}" does not exist') from None
 
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
-        """Parse statements in a thread, so that `read` finds them cached. The largest take a tenth of a second."""
+        """Parse statements in a thread, so that `parse_statements` finds them cached. The largest take 0.1 s."""
         if texts:
             await self.system.run_blocking(parse_statements, texts, registry.load_plugin(plugin_name).dialect)
 

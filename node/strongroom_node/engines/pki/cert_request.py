@@ -1,4 +1,4 @@
-"""Convert a request and its CSR into the single form that `decide` accepts."""
+"""Convert a request and its CSR into the single form that `evaluate_request` accepts."""
 
 from collections.abc import Awaitable, Mapping
 from ipaddress import ip_address
@@ -31,7 +31,7 @@ _UNSUPPORTED_TYPES: Final = {
 }
 _TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": REQUEST_CHARACTERS_MAX}
 _LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * REQUEST_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
-"""Above what `decide` allows, to leave room for JSON syntax, duplicates and empty items."""
+"""Above what `evaluate_request` allows, to leave room for JSON syntax, duplicates and empty items."""
 
 
 class _NameList(Text):

@@ -40,7 +40,7 @@ def extract_indexed_names(certificate: ParsedCertificate) -> list[str]:
 
 
 def normalize_index_names(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
-    """Normalize host names and IP addresses for the index. Addresses must be in the form of `written_address`."""
+    """Normalize host names and IP addresses for the index. See `canonicalize_ip_address` for the address form."""
     return [*filter(is_host, dict.fromkeys([name.lower().rstrip(".") for name in hosts])), *dict.fromkeys(addresses)]
 
 

@@ -65,7 +65,7 @@ async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "de
 async def evaluate_role(
     engine: PKIEngine, role: Role, cert_request: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
 ) -> ApprovedRequest | tuple[RuleViolation, ...]:
-    """Call `decide`, in a thread if there are many names or patterns to compare."""
+    """Call `evaluate_request`, in a thread if there are many names or patterns to compare."""
     if is_expensive(role, cert_request):
         return await engine.system.run_blocking(evaluate_request, role, cert_request, display_name, limits, now)
     return evaluate_request(role, cert_request, display_name, limits, now)

@@ -136,7 +136,7 @@ class DatabaseSession(Protocol):
         """Run statements."""
 
     async def prepare_user(self, change: UserChange, mark: str) -> None:
-        """Run the part of `make` that the database rolls back automatically if `make` does not follow."""
+        """Run the part of `create_user` that the database rolls back automatically if that call does not follow."""
 
     async def create_user(self, change: UserChange, mark: str) -> None:
         """Run the creation statements, and store `mark` with the user if the database supports that."""

@@ -106,7 +106,7 @@ def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
 
 
 def _encode_alternative_names(allowed: ApprovedRequest) -> bytes:
-    """Encode the SANs that `decide` allowed, or return b"" if there are none. Raises BadRequest."""
+    """Encode the SANs that `evaluate_request` allowed, or return b"" if there are none. Raises BadRequest."""
     names = [_encode_other_name(oid, value) for oid, value in allowed.others]
     names += [der.encode_element(DNS, host.encode("ascii")) for host in sorted(allowed.hosts)]
     names += [der.encode_element(EMAIL, email.encode("ascii")) for email in sorted(allowed.emails)]

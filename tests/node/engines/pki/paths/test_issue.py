@@ -77,7 +77,7 @@ def test_subtrees():
 
 
 async def test_many_take_each_step_together(authority, role, monkeypatch):
-    """What each of them costs rests on it: see `Together`."""
+    """What each of them costs rests on it: see `BatchScheduler`."""
     steps = []
     for place, name in (
         (keypair, "generate_key"),
