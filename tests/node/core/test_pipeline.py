@@ -452,7 +452,7 @@ async def test_what_only_the_active_node_does_is_not_begun_by_one_that_was_repla
         done.append(1)
 
     monkeypatch.setattr(
-        node.core, "cluster", SimpleNamespace(gateway=SimpleNamespace(fresh=depose), step_down=step_down)
+        node.core, "cluster", SimpleNamespace(gateway=SimpleNamespace(obtain_read_index=depose), step_down=step_down)
     )
     with pytest.raises(NotActive):
         await node.ask("update", "sys/step-down")
