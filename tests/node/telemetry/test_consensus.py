@@ -99,6 +99,6 @@ async def test_numbers_are_those_of_the_store(node) -> None:
 
 async def test_a_node_without_a_cluster_has_none() -> None:
     metrics = Metrics()
-    StandaloneBackend(None).watch(metrics)
+    StandaloneBackend(None).register_metrics(metrics)
     assert not metrics.watched
     assert not metrics.readings
