@@ -17,7 +17,7 @@ TOKEN = {"client_token": "hvs.new", "accessor": "acc", "lease_duration": 60, "re
 class Typing(Streams):
     """Somebody at a terminal who types the same passcode each time."""
 
-    def ask_hidden(self, question: str) -> str:
+    def prompt_hidden(self, question: str) -> str:
         self.stderr.write(question)
         return "123456"
 

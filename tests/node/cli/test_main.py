@@ -117,7 +117,7 @@ def test_flags_before_the_command(strongroom) -> None:
         (["status", "x"], "Too many arguments (expected 0, got 1)"),
         (["token", "capabilities", "a", "b", "c"], "Too many arguments (expected 1-2, got 3)"),
         (["read", "-nope", "x"], "flag provided but not defined: -nope"),
-        (["read", "-format=xml", "x"], "Invalid output format: xml (there are table, json, yaml, pretty, raw)"),
+        (["read", "-format=xml", "x"], "Invalid output format: xml (valid formats: table, json, yaml, pretty, raw)"),
         (["write", "x"], "Must supply data or use -force"),
         (["secrets", "disable", "-format=json", "x"], "flag provided but not defined: -format"),
     ],

@@ -73,7 +73,7 @@ def test_a_restore_tells_what_is_live_now(strongroom, vault: FakeVault, tmp_path
         vault.answer("PUT", f"sys/storage/raft/{path}", status=204)
     path = tmp_path / "backup.snap"
     path.write_bytes(WHOLE)
-    live = "Success! The snapshot of 2026-01-02T03:04:05Z of the cluster the-name with the index 77 has taken"
+    live = "Success! The snapshot of 2026-01-02T03:04:05Z of the cluster the-name with the index 77 has replaced"
     outcome = strongroom(*SNAPSHOT, "restore", str(path))
     assert (outcome.out, outcome.err.startswith(live), "sealed" in outcome.err) == ("", True, False)
     assert "Tokens were restored from the snapshot too." in outcome.err

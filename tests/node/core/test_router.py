@@ -30,5 +30,5 @@ async def test_a_request_that_will_write_goes_to_the_active_node_at_once(node):
 
 
 def test_only_what_any_node_answers_can_say_that_it_writes():
-    with pytest.raises(ValueError, match="answered by one node"):
+    with pytest.raises(ValueError, match="has a fixed node"):
         Path("creds/{role}", writes=lambda _engine, _names: True)
