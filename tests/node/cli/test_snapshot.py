@@ -79,7 +79,7 @@ def test_a_restore_tells_what_is_live_now(strongroom, vault: FakeVault, tmp_path
     assert "Tokens were restored from the snapshot too." in outcome.err
     outcome = strongroom(*SNAPSHOT, "restore", "-force", str(path))
     assert outcome.err.startswith(live)
-    assert 'On each node: "vault operator unseal"' in outcome.err.replace("\n", " ")
+    assert 'On each node, run: "vault operator unseal"' in outcome.err.replace("\n", " ")
     path.write_bytes(b"something else")
     assert strongroom(*SNAPSHOT, "restore", str(path)).err.startswith("Success! The snapshot has taken the place")
 
