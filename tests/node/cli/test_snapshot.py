@@ -81,7 +81,7 @@ def test_a_restore_tells_what_is_live_now(strongroom, vault: FakeVault, tmp_path
     assert outcome.err.startswith(live)
     assert 'On each node, run: "vault operator unseal"' in outcome.err.replace("\n", " ")
     path.write_bytes(b"something else")
-    assert strongroom(*SNAPSHOT, "restore", str(path)).err.startswith("Success! The snapshot has taken the place")
+    assert strongroom(*SNAPSHOT, "restore", str(path)).err.startswith("Success! The snapshot has replaced")
 
 
 def test_a_folder_that_is_not_there_is_named(strongroom, vault: FakeVault) -> None:
