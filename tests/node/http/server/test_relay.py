@@ -79,5 +79,5 @@ def test_a_message_that_is_passed_on_has_its_body(body, framing):
     near.add(sent)
     head = near.read_message(1000, 1000)
     far.add(serialize_request(head, near.body))
-    assert far.read(1000, 1000).method == "GET"
+    assert far.read_message(1000, 1000).method == "GET"
     assert (far.body, far.waiting) == (body, 0)
