@@ -151,6 +151,7 @@ async def running_agent(config: Path, clock: Clock | None = None, **environ: str
     running = RunningAgent(Agent(plan, options, clock or SystemClock()))
     try:
         yield running
+        assert "MARKED" not in running.metrics  # how tests mark their secrets
     finally:
         if not running.task.done():
             running.agent.stop()

@@ -110,7 +110,6 @@ async def test_a_deleted_secret_keeps_its_file_until_it_is_recreated(app, log):
         app.put("a", "MARKED-2")
         await agent.wait_for(lambda: agent.metric("template.stale") == 0)  # while the clock stands still
         await agent.wait_for(lambda: app.read("out") == "MARKED-2", step=0.05)
-        assert "MARKED" not in agent.metrics
     assert log.getvalue().count("cannot fetch a secret") == 1
 
 

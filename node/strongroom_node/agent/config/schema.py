@@ -60,7 +60,7 @@ class SinkFile:
     """The `config` block of a file sink. A mode of 0, or an ID of -1, keeps the value of the existing file."""
 
     path: str = setting(values.read_string, "")
-    mode: int = setting(agent_values.file_mode, SINK_MODE)
+    mode: int = setting(agent_values.read_file_mode, SINK_MODE)
     uid: int = setting(values.read_integer, -1, aliases=("owner",))
     gid: int = setting(values.read_integer, -1, aliases=("group",))
 
@@ -102,7 +102,7 @@ class CommandEnvironment:
     """The `env` block of a template's `exec`: which variables the command inherits, and which it gets in addition."""
 
     pristine: bool = setting(values.read_boolean, default=False)
-    custom: tuple[str, ...] = setting(agent_values.assignments, (), is_secret=True)
+    custom: tuple[str, ...] = setting(agent_values.read_assignments, (), is_secret=True)
     allowlist: tuple[str, ...] = setting(values.read_strings, (), aliases=("whitelist",))
     denylist: tuple[str, ...] = setting(values.read_strings, (), aliases=("blacklist",))
 
@@ -111,7 +111,7 @@ class CommandEnvironment:
 class CommandConfig:
     """A template's `exec` block, or its older `command` and `command_timeout`. A timeout of 0 means no limit."""
 
-    command: tuple[str, ...] = setting(agent_values.command, ())
+    command: tuple[str, ...] = setting(agent_values.read_command, ())
     timeout: float = setting(values.read_duration, COMMAND_TIMEOUT_SECONDS)
     splay: float = setting(values.read_duration, 0.0)
     env: CommandEnvironment = field(default_factory=CommandEnvironment)
@@ -132,7 +132,7 @@ class TemplateConfig:
 
     destination: str = setting(values.read_string, "")
     create_dest_dirs: bool = setting(values.read_boolean, default=True)
-    perms: int = setting(agent_values.file_mode, 0)
+    perms: int = setting(agent_values.read_file_mode, 0)
     user: str = setting(values.read_string, "", aliases=("uid",))
     group: str = setting(values.read_string, "", aliases=("gid",))
     backup: bool = setting(values.read_boolean, default=False)
@@ -160,7 +160,7 @@ class TemplateSettings:
     exit_on_retry_failure: bool = setting(values.read_boolean, default=False)
     static_secret_render_interval: float = setting(values.read_duration, 300.0)
     max_connections_per_host: int = setting(values.read_integer, 10)
-    lease_renewal_threshold: float = setting(agent_values.fraction, 0.9)
+    lease_renewal_threshold: float = setting(agent_values.read_fraction, 0.9)
     watch: bool = setting(values.read_boolean, default=True)
     change_splay: float = setting(values.read_duration, 0.0)
 
@@ -169,9 +169,9 @@ class TemplateSettings:
 class ExecConfig:
     """The top-level `exec` block: the child process that receives the `env_template` variables."""
 
-    command: tuple[str, ...] = setting(agent_values.arguments, ())
+    command: tuple[str, ...] = setting(agent_values.read_arguments, ())
     restart_on_secret_changes: str = setting(values.read_string, "always")
-    restart_stop_signal: signal.Signals = setting(agent_values.signal_name, signal.SIGTERM)
+    restart_stop_signal: signal.Signals = setting(agent_values.read_signal_name, signal.SIGTERM)
     child_process_stdout: str = setting(values.read_string, "")
     child_process_stderr: str = setting(values.read_string, "")
 
@@ -191,7 +191,7 @@ class PersistConfig:
 class APIProxyConfig:
     """The `api_proxy` block. Loading moves the older settings of the same names here from `cache`."""
 
-    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.token_use, "never")
+    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
     enforce_consistency: str = setting(values.read_string, "")
     when_inconsistent: str = setting(values.read_string, "")
     prepend_configured_namespace: bool = setting(values.read_boolean, default=False)
@@ -201,7 +201,7 @@ class APIProxyConfig:
 class CacheConfig:
     """The `cache` block."""
 
-    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.token_use, "never")
+    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
     enforce_consistency: str = setting(values.read_string, "")
     when_inconsistent: str = setting(values.read_string, "")
     cache_static_secrets: bool = setting(values.read_boolean, default=False)
@@ -226,8 +226,8 @@ class AgentConfig:
     program: Program = "agent"
     pid_file: str = setting(values.read_string, "")
     exit_after_auth: bool = setting(values.read_boolean, default=False)
-    disable_idle_connections: frozenset[str] = setting(agent_values.subsystems, frozenset())
-    disable_keep_alives: frozenset[str] = setting(agent_values.subsystems, frozenset())
+    disable_idle_connections: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
+    disable_keep_alives: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
     """Subsets of `auto-auth`, `proxying` and `templating`."""
 
     log_level: str = setting(values.read_string, "")

@@ -20,7 +20,7 @@ from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Pos
 
 _TEMPLATE: Final = {
     **collect_readers(TemplateConfig),
-    "command": ("command", agent_values.command),
+    "command": ("command", agent_values.read_command),
     "command_timeout": ("timeout", values.read_duration),
 }
 _FILE_ONLY: Final = frozenset(

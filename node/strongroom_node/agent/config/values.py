@@ -20,7 +20,7 @@ _SUBSYSTEMS: Final = {
 _PERMISSION_BITS: Final = 0o777
 
 
-def file_mode(name: str, value: Value) -> int:
+def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
 
     Vault reads `644` as decimal and creates a file with mode 0204. A decimal number above 511 is no permission, so
@@ -36,7 +36,7 @@ def file_mode(name: str, value: Value) -> int:
     return mode
 
 
-def fraction(name: str, value: Value) -> float:
+def read_fraction(name: str, value: Value) -> float:
     """Read a number above 0 and up to 1."""
     try:
         number = float(values.read_string(name, value))
@@ -47,7 +47,7 @@ def fraction(name: str, value: Value) -> float:
     return number
 
 
-def arguments(name: str, value: Value) -> tuple[str, ...]:
+def read_arguments(name: str, value: Value) -> tuple[str, ...]:
     """Read a program and its arguments. A string is a list of one."""
     words = values.read_strings(name, value) if isinstance(value, ListValue) else (values.read_string(name, value),)
     if any("\0" in word for word in words):
@@ -55,23 +55,23 @@ def arguments(name: str, value: Value) -> tuple[str, ...]:
     return words if any(word.strip() for word in words) else ()
 
 
-def command(name: str, value: Value) -> tuple[str, ...]:
+def read_command(name: str, value: Value) -> tuple[str, ...]:
     """Read a template's command. As in Vault, a single string that contains whitespace is run by `sh -c`."""
-    words = arguments(name, value)
+    words = read_arguments(name, value)
     if len(words) == 1 and len(words[0].split()) > 1:
         return ("sh", "-c", words[0])
     return words
 
 
-def assignments(name: str, value: Value) -> tuple[str, ...]:
+def read_assignments(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of `NAME=value` strings."""
-    pairs = arguments(name, value)
+    pairs = read_arguments(name, value)
     if not all(pair.find("=") > 0 for pair in pairs):
         raise HCLError(value.position, f"{name} must be a list of NAME=value strings")
     return pairs
 
 
-def signal_name(name: str, value: Value) -> signal.Signals:
+def read_signal_name(name: str, value: Value) -> signal.Signals:
     """Read a signal name such as `SIGTERM`."""
     try:
         return signal.Signals[values.read_string(name, value).upper()]
@@ -79,7 +79,7 @@ def signal_name(name: str, value: Value) -> signal.Signals:
         raise HCLError(value.position, f'{name} must be a signal name such as "SIGTERM"') from None
 
 
-def token_use(name: str, value: Value) -> TokenUse:
+def read_token_use(name: str, value: Value) -> TokenUse:
     """Read `use_auto_auth_token`: a boolean or `force`."""
     if isinstance(value, hcl.Literal) and value.text.lower() == "force":
         return "force"
@@ -89,7 +89,7 @@ def token_use(name: str, value: Value) -> TokenUse:
         raise HCLError(value.position, f'{name} must be true, false or "force"') from None
 
 
-def subsystems(name: str, value: Value) -> frozenset[str]:
+def read_subsystems(name: str, value: Value) -> frozenset[str]:
     """Read a list of the agent's subsystems."""
     words = values.read_strings(name, value)
     try:
