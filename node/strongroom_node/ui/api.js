@@ -110,7 +110,7 @@ export async function loadCapabilities(paths) {
     throw error;
   }
   return (path, ...needed) => {
-    const capabilities = granted.get(path) ?? [];
+    const capabilities = granted.get(path.trim()) ?? []; // the server trims each path
     return capabilities.includes("root") || needed.every((capability) => capabilities.includes(capability));
   };
 }

@@ -68,8 +68,8 @@ async function openSealed(signal) {
   return () => [view(), StatusRegion(), DialogLayer()];
 }
 
-async function leavePage(state, { oldURL, newURL }) {
-  if (oldURL && state.page?.isDirty()) {
+async function leavePage(state, { oldURL = location.href, newURL = location.href }) {
+  if (state.page?.isDirty()) {
     history.replaceState(null, "", oldURL);
     const text = "What you entered on this page has not been saved.";
     if (!(await confirmAction({ title: "Discard changes?", text, action: "Discard", run() {} }))) return;

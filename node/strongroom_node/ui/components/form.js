@@ -123,7 +123,7 @@ function Control(state, field) {
   Object.assign(common, { required: field.required, value: text, oninput: (event) => update(event.target.value) });
   if (field.enum) {
     const choices = [...new Set([...field.enum.map(String), text])].filter(Boolean);
-    return Field({ ...common, tag: "select" }, Options([["", fallback ? `Default (${fallback})` : ""], ...choices]));
+    return Field({ ...common, tag: "select" }, Options([["", fallback ? `Default (${fallback})` : "Not set"], ...choices]));
   }
   common.placeholder = fallback || describeFormat(field);
   if (field.isSecret && name.includes("password")) return Field({ ...common, type: "password", autocomplete: "new-password" });

@@ -34,6 +34,7 @@ export async function logInWithOIDC(popup, mount, role, signal) {
     const body = { role, redirect_uri: redirect, client_nonce: nonce };
     const url = (await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })).data.auth_url;
     if (!isWebURL(url)) throw new Error(`The role does not exist, or its allowed_redirect_uris lacks ${redirect}`);
+    if (url.includes("response_mode=form_post")) throw new Error("The web UI cannot use a role with oidc_response_mode=form_post.");
     popup.opener = null; // or the provider could navigate this tab
     popup.location = url;
     const { state, code, error, error_description } = await awaitCallback(new URL(url).searchParams.get("state"), signal);
@@ -60,19 +61,11 @@ function redirect(query, parameters) {
 }
 
 const openedAt = Date.now();
-let hasAskedAgain = false;
-
-// Ask for credentials although there is a session. The login reopens this page.
-function requireNewLogin(purpose) {
-  hasAskedAgain = true;
-  return openLogin(purpose);
-}
 
 /** Log the user in, request an authorization code from our provider, and redirect to the client with it. */
 export async function openAuthorize(provider, signal) {
   const query = readQuery();
   const prompts = query.prompt?.split(" ") ?? [];
-  const purpose = "An application asks you to log in with Strongroom.";
   if (!session.token && Date.now() - openedAt < OTHER_TAB_WAIT_MS) {
     await new Promise((resolve) => {
       setTimeout(resolve, OTHER_TAB_WAIT_MS);
@@ -81,16 +74,17 @@ export async function openAuthorize(provider, signal) {
   }
   if (signal.aborted) return null;
   // Without a token the server validates nothing, so not even prompt=none may redirect.
-  if (!session.token) return requireNewLogin(purpose);
-  if (prompts.includes("login") && !hasAskedAgain) return requireNewLogin(purpose);
+  if (!session.token) return openLogin("An application asks you to log in with Strongroom.");
   try {
     const { prompt, ...body } = query;
+    // The server then accepts only a token that was created after this page opened.
+    if (prompts.includes("login")) body.max_age = Math.ceil((Date.now() - openedAt) / 1000) + 1;
     const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body });
     return redirect(query, { code });
   } catch (failure) {
     const { error, error_description } = failure.body ?? {};
     if (error === "max_age_violation") {
-      return prompts.includes("none") ? redirect(query, { error: "login_required" }) : requireNewLogin("The application requires a new login.");
+      return prompts.includes("none") ? redirect(query, { error: "login_required" }) : openLogin("The application requires a new login.");
     }
     if (REDIRECTED_ERRORS.includes(error)) return redirect(query, { error, error_description });
     return () => Standalone("Login failed", Notice("danger", failure.message), Button({ href: "/ui/" }, "Open Strongroom"));

@@ -8,8 +8,12 @@ import { h } from "../../render.js";
 import { link } from "../../router.js";
 
 /** Name an endpoint after the literal segments of its template that follow `base`. */
-export const formatTitle = (endpoint, base) =>
-  formatLabel(endpoint.template.slice(endpoint.template.startsWith(base) ? base.length : 0).replace(/\/?\{\w+\}/g, "").replace(/^\//, ""));
+export function formatTitle({ template, type }, base) {
+  const words = template.slice(template.startsWith(base) ? base.length : 0).replace(/\/?\{\w+\}/g, "").replace(/^\//, "");
+  if (words === "config") return type === "list" ? "Connections" : "Configuration";
+  if (type === "list") return formatLabel(words.replace(/^config\//, "").replace(/\/(id|name)$/, " by $1"));
+  return formatLabel(words.replace(/^config\/(?!rotate)(.+)/, "$1 settings"));
+}
 
 /** Return the singular noun for the items of a list: `role` for `roles` or `role`. */
 export function formatNoun(list) {

@@ -8,7 +8,7 @@ import { Result } from "../../components/record.js";
 import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
 import { formatField, isEmpty, parseField } from "../../field_values.js";
-import { fillTemplate } from "../../openapi.js";
+import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { link, navigate } from "../../router.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
 import { buildCrumbs, formatNoun, formatTitle, isAllowed, listSecrets } from "./common.js";
@@ -25,13 +25,16 @@ export async function openEditor(page) {
   let result = null;
   async function submit(changes) {
     const request = buildRequest(edit, changes);
+    if (matchEndpoint(endpoints, request.recordPath)?.endpoint !== endpoint) {
+      throw Object.assign(new Error("This name would address another path."), { field: open.at(-1)?.name });
+    }
     const response = await save(edit, request);
     // Some secrets are returned only once, such as the seed of a TOTP key.
     const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
-    if (hasNews || response.warnings?.length) result = { response, path: request.recordPath };
+    if (hasNews) result = { response, path: request.recordPath };
     else navigate(request.recordPath);
   }
-  const fields = [...open, ...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name))];
+  const fields = [...open.map((field) => ({ ...field, of: null })), ...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name))];
   const form = createForm({ fields, values: edit.before ?? {}, submit });
   page.guard(form.isDirty);
   const noun = endpoint.list ? formatNoun(endpoint.list) : formatTitle(endpoint, mount.path);
@@ -69,7 +72,7 @@ async function save({ endpoint, target, before, isNew }, request) {
     throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
   });
   const response = await send(request);
-  const text = `${isNew ? "Created" : "Saved"} ${name}.`;
+  const text = [`${isNew ? "Created" : "Saved"} ${name}.`, ...(response.warnings ?? [])].join(" ");
   if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {
     const then = () => navigate(endpoint.list ? `${path.slice(0, path.lastIndexOf("/"))}/` : path);
     await offerRevert({ name, text, effect: "Undo deletes it.", read, revert: () => remove(path), then });
@@ -77,7 +80,7 @@ async function save({ endpoint, target, before, isNew }, request) {
     await offerRevert({ name, text, effect: "Undo restores the previous settings.", read, then: () => navigate(path),
       revert: () => revert(request, target.fields.filter((field) => field.name in changed), before, read) });
   } else {
-    announce(text);
+    announce(text, response.warnings?.length ? "warning" : "ok");
   }
   return { ...response, stored: isReadable && response.data ? await readRecord(endpoint, path) : null };
 }

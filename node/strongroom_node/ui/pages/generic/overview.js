@@ -43,9 +43,10 @@ export async function openOverview({ mount, endpoints, signal }) {
   const granted = (await loadGrantedPaths(mount.path))
     .filter(({ path, isPrefix }) => !isPrefix && Object.keys(matchEndpoint(endpoints, path)?.values ?? {}).length)
     .filter(({ path }) => matchEndpoint(top, path) || mount.type !== "identity").map(({ path }) => path);
-  const cards = previews.filter(({ endpoint, isListable, creator }) => endpoint.item && (isListable || creator));
+  const rank = ({ creator, names }) => Number(Boolean(creator)) + 2 * Number(names?.keys.length > 0);
+  const cards = previews.filter((card) => card.endpoint.item && rank(card)).sort((a, b) => rank(b) - rank(a));
   const describe = (endpoint) => ({ ...endpoint, title: formatTitle(endpoint, mount.path), path: formatTarget(endpoint, endpoint.template) });
-  const others = top.filter((each) => !(lists.includes(each) && each.item) && canOpen(can, each, each.template)).map(describe);
+  const others = top.filter((each) => !cards.some(({ endpoint }) => endpoint === each) && canOpen(can, each, each.template)).map(describe);
   const isConfiguration = ({ type, template }) => type === "settings" || /\/config\/(?!rotate)/.test(template);
   const groups = [["Configuration", others.filter(isConfiguration)], ["Operations", others.filter((each) => !isConfiguration(each))]];
   const requests = cards.some(({ isListable }) => isListable) && (() => cards.filter(({ isListable }) => isListable).map(({ endpoint }) =>

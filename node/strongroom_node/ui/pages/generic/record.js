@@ -8,17 +8,24 @@ import { Record } from "../../components/record.js";
 import { announce } from "../../components/status.js";
 import { isEmpty } from "../../field_values.js";
 import { fillTemplate, listRelated } from "../../openapi.js";
+import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { offerRevert } from "../../undo.js";
 import { buildCrumbs, canOpen, EndpointLinks, formatNoun, formatTarget, formatTitle, isAllowed, listSecrets } from "./common.js";
+
+const SHORTCUTS_MAX = 6;
 
 /** Return the endpoint that changes an existing record: the record's own, or its `config`, as for a transit key. */
 export const findEditor = (endpoint, endpoints) =>
   endpoints.find((each) => each.type === "action" && each.template === `${endpoint.template}/config`) ?? endpoint;
 
 /** Return the values of `data` that can be written back. */
-export const pickWritable = (data, fields) => data && Object.fromEntries(
-  fields.filter(({ name, isSecret }) => !isSecret && data[name] != null).map(({ name }) => [name, data[name]]));
+export function pickWritable(data, fields) {
+  // The response for a database connection groups some of its fields.
+  const flat = { ...data?.connection_details, ...data };
+  const present = fields.filter(({ name, isSecret }) => !isSecret && flat[name] != null);
+  return data && Object.fromEntries(present.map(({ name }) => [name, flat[name]]));
+}
 
 /** Read a record. Some engines report missing settings as an error instead of a 404. */
 export const readRecord = (endpoint, path) => read(path).catch((error) => {
@@ -48,6 +55,10 @@ export async function openRecord(page) {
   const can = await loadCapabilities([path, editPath, ...related.map((entry) => formatTarget(entry.endpoint, entry.path))]);
   const links = related.filter((entry) => canOpen(can, entry.endpoint, entry.path))
     .map((entry) => ({ ...entry, path: formatTarget(entry.endpoint, entry.path) }));
+  // What the item is used for goes above its values, and its maintenance below them.
+  const ready = links.filter((entry) => !entry.path.includes("{"));
+  const shortcuts = (ready.some(({ isBelow }) => !isBelow) ? ready.filter(({ isBelow }) => !isBelow) : ready).slice(0, SHORTCUTS_MAX);
+  const others = links.filter((entry) => !shortcuts.includes(entry));
   const canEdit = editor.canWrite && isAllowed(can, editor, editPath, "update");
   const canDelete = endpoint.canDelete && isAllowed(can, endpoint, path, "delete");
   const isHidden = !isAllowed(can, endpoint, path, "read") && (canEdit || canDelete || links.length > 0);
@@ -64,11 +75,13 @@ export async function openRecord(page) {
   const requests = () => [{ label: "Read", method: "GET", path, sudo }, endpoint.canDelete && { label: "Delete", method: "DELETE", path, sudo }];
   const title = (isItem && (data?.issuer_name || data?.key_name || data?.name)) || name;
   return () => Page({ title, summary: isItem ? null : endpoint.description, crumbs: buildCrumbs(page), actions, requests },
+    data && shortcuts.length > 0 && h("div", { class: "actions" },
+      shortcuts.map((entry) => Button({ href: link(entry.path), title: entry.description }, entry.title))),
     isHidden && Notice("info", "Your token may not read this path."),
     !isEmpty(data) && Record(data, [...endpoint.responseFields, ...editor.fields]),
     !data && Empty({ icon: mount.icon, title: isItem ? `No such ${formatNoun(endpoint.list)}` : "Not configured yet",
       action: canCreate && Edit(isItem ? "Create" : "Configure") }),
-    data && links.length > 0 && Section({ title: "Operations" }, EndpointLinks(links)));
+    data && others.length > 0 && Section({ title: "More operations" }, EndpointLinks(others)));
 }
 
 // Writing a record back restores it only if the response has all of it: no secret, generated value or dependent record.
