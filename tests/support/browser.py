@@ -2,11 +2,13 @@
 
 import json
 import os
+import re
 import secrets
 import shutil
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -15,6 +17,12 @@ from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, e
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 TIMEOUT_MS = 60_000  # for a busy machine
+# This replaces Playwright's own list. The first line saves a renderer for the hidden address bar of each window.
+DISABLED_FEATURES = (
+    "WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,PreloadTopChromeWebUI,"
+    "AimEnabled,LensOverlay,MediaRouter,NetworkTimeServiceQuerying,OptimizationHints,PreconnectToSearch,HttpsUpgrades,"
+    "AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose,PaintHolding,SpareRendererForSitePerProcess"
+)
 ARGUMENTS = [
     # The browser must contact nothing but the test's server.
     "--disable-background-networking",
@@ -25,6 +33,7 @@ ARGUMENTS = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     "--disable-gpu",
+    f"--disable-features={DISABLED_FEATURES}",
 ]
 
 
@@ -72,6 +81,10 @@ class API:
         status, response = self.send("POST", path, body)
         assert status < 300, (path, response)
         return response
+
+    def write_many(self, paths: list[str], **body: Any) -> None:
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda path: self.write(path, **body), paths))
 
     def read(self, path: str) -> Any:
         """Return the data at a path, or None for a 404."""
@@ -124,6 +137,23 @@ class Tab:
         self.page.keyboard.press("Enter")
         self.wait()
 
+    def switch_token(self, token: str) -> None:
+        """Replace the session without the login page, and open the home page."""
+        self.page.evaluate(
+            """async (token) => {
+              history.replaceState(null, "", "#");
+              await (await import("/ui/session.js")).logIn(token, { isOwned: false });
+              await new Promise((resolve) => setTimeout(resolve));
+            }""",
+            token,
+        )
+        self.expect_title("Home")
+
+    def fill(self, label: str, value: str) -> None:
+        self.page.locator("main :is(input, textarea)").and_(
+            self.page.get_by_label(re.compile(f"^{label}(required)?$"))
+        ).fill(value)
+
     def wait(self) -> None:
         """Wait until the current page has loaded its data."""
         self.page.wait_for_selector("main[aria-busy=false]")
@@ -137,6 +167,8 @@ class Tab:
             }""",
             route,
         )
+        if self.page.locator("dialog").count():
+            self.click("Discard")
         self.wait()
 
     def click(self, name: str) -> None:

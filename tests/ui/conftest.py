@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser
+from support import notes_engine
 from support.browser import API, CHROMIUM, Tab, running_chromium
 from support.server import Server, running_dev
 from support.ui_sample import create_sample
@@ -28,9 +29,9 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="session")
-def server(browser: Browser) -> Iterator[Server]:
+def server(browser: Browser, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A dev server with the sample data, which tests only read. For changes, each creates its own mounts and names."""
-    with running_dev() as started:
+    with running_dev(notes_engine.install(tmp_path_factory.mktemp("plugins"))) as started:
         create_sample(API(started.address, started.token))
         yield started
 
@@ -68,15 +69,7 @@ def tab(shared_tab: Tab, server: Server) -> Iterator[Tab]:
     """A tab that is logged in as root. It is shared, because a new browser profile costs a second of CPU time."""
     yield shared_tab
     problems = shared_tab.list_unexpected()
-    shared_tab.page.evaluate(
-        """async (token) => {
-          history.replaceState(null, "", "#");
-          await (await import("/ui/session.js")).logIn(token, { isOwned: false });
-          await new Promise(setTimeout);
-        }""",
-        server.token,
-    )
-    shared_tab.wait()
+    shared_tab.switch_token(server.token)
     shared_tab.problems.clear()
     shared_tab.allowed.clear()
     assert not problems

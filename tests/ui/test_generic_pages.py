@@ -1,0 +1,180 @@
+"""The pages that are built from path declarations."""
+
+import re
+
+import pytest
+import trustme
+from playwright.sync_api import expect
+from support.browser import unique
+from support.fake_rabbitmq import running_rabbitmq
+
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.engines import registry as engine_registry
+
+PEM = trustme.CA().cert_pem.bytes().decode()
+ARN = "arn:aws:iam::123456789012:role/app"
+# For each type: its list, and the fields of a minimal item. The last value must appear on the item's page.
+ITEMS = {
+    "aws": ("roles", {"credential_type": "assumed_role", "role_arns": ARN}),
+    "database": (
+        "config",
+        {
+            "plugin_name": "postgresql-database-plugin",
+            "verify_connection": False,
+            "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/app",
+        },
+    ),
+    "pki": ("roles", {"allowed_domains": "example.org"}),
+    "rabbitmq": ("roles", {"tags": "monitoring"}),
+    "ssh": ("roles", {"key_type": "ca", "allow_user_certificates": True, "default_user": "deploy"}),
+    "totp": ("keys", {"key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP", "issuer": "Example"}),
+    "transit": ("keys", {"type": "ed25519"}),
+    "auth/approle": ("role", {"token_policies": "team"}),
+    "auth/aws": ("role", {"resolve_aws_unique_ids": False, "bound_iam_principal_arn": ARN}),
+    "auth/cert": ("certs", {"certificate": PEM, "token_policies": "team"}),
+    "auth/github": ("map/teams", {"value": "team"}),
+    "auth/jwt": ("role", {"role_type": "jwt", "bound_audiences": "app", "user_claim": "email"}),
+    "auth/kubernetes": ("role", {"bound_service_account_names": "app", "bound_service_account_namespaces": "shop"}),
+    "auth/ldap": ("groups", {"policies": "team"}),
+    "auth/oidc": ("role", {"allowed_redirect_uris": "http://127.0.0.1:1/back", "user_claim": "email"}),
+    "auth/radius": ("users", {"policies": "team"}),
+    "auth/userpass": ("users", {"password": "pw", "token_policies": "team"}),
+    "auth/token": ("roles", {"allowed_policies": "team"}),
+    "identity": ("entity/name", {"policies": "team"}),
+}
+LIST_PAGES = """async (mount) => {
+  const { describeMount } = await import("/ui/openapi.js");
+  const document = await (await import("/ui/catalog.js")).loadDocument(mount);
+  return describeMount(document, mount).filter((each) => each.canRead && !each.isPublic)
+    .map(({ template }) => template.replace(/\\{\\w+\\}/g, "app"));
+}"""
+
+
+def fill_form(tab, values):
+    for name, value in values.items():
+        control = tab.page.locator(f"main [id$='-{name}']:is(input, textarea, select)")
+        if not control.count():
+            tab.page.locator("main summary").click()
+        if isinstance(value, bool):
+            control.set_checked(value)
+        elif control.evaluate("(element) => element.tagName") == "SELECT":
+            control.select_option(value)
+        else:
+            control.fill(value)
+
+
+def test_every_builtin_type_has_an_item_below():
+    builtin = {*engine_registry.BUILTIN, *(f"auth/{name}" for name in auth_registry.BUILTIN)}
+    assert builtin - {"kv", "cubbyhole"} <= ITEMS.keys()
+
+
+@pytest.mark.parametrize("kind", ITEMS)
+def test_an_item_is_created_read_and_deleted(tab, api, kind):
+    folder, values = ITEMS[kind]
+    mount, name = kind if kind in {"auth/token", "identity"} else unique(kind), unique("item")
+    if mount != kind:
+        api.write(f"sys/{mount}" if kind.startswith("auth/") else f"sys/mounts/{mount}", type=kind.split("/")[-1])
+    main = tab.page.locator("main")
+    tab.go(f"{mount}/{folder}/")
+    main.get_by_role("link", name="Create").first.click()
+    expect(main.locator("h1")).to_contain_text("Create")
+    main.locator("form input").first.fill(name)
+    fill_form(tab, values)
+    tab.click("Create")
+    tab.expect_status(f"Created {name}")
+    tab.go(f"{mount}/{folder}/")
+    tab.click(name)
+    tab.expect_title(name)
+    expect(main).to_contain_text([*values.values()][-1])
+    assert not main.locator(".mask").count(), "a response field is not declared"
+    if kind == "transit":
+        api.write(f"{mount}/keys/{name}/config", deletion_allowed=True)
+    tab.click("Delete")
+    if tab.page.get_by_label("to confirm").count():
+        tab.page.get_by_label("to confirm").fill(name)
+    tab.click("Delete")
+    tab.expect_status(f"Deleted {name}")
+    assert name not in api.send("LIST", f"{mount}/{folder}")[1].get("data", {}).get("keys", [])
+
+
+def test_an_unknown_engine_has_all_five_page_types(tab, api):
+    mount, main = unique("notes"), tab.page.locator("main")
+    tab.go("sys/mounts")
+    main.get_by_role("link", name="notes").click()
+    tab.fill("Path", mount)
+    tab.click("Enable")
+    tab.expect_title(mount)
+
+    main.get_by_role("link", name="Configuration").click()
+    tab.click("Configure")
+    tab.fill("Text", "settings")
+    tab.click("Save")
+    expect(main.locator("dl")).to_contain_text("settings")
+
+    tab.go(f"{mount}/notes/")
+    tab.click("Create note")
+    tab.allow("status of 400")
+    for label, value in (("Name", "first"), ("Text", "ab"), ("TTL", "soon")):
+        tab.fill(label, value)
+    tab.click("Create")
+    expect(main.locator("#field-ttl")).to_have_accessible_description(re.compile("error converting input"))
+    expect(main.locator("#field-ttl")).to_be_focused()
+    expect(main.locator("#field-text")).to_have_value("ab")
+    tab.fill("TTL", "90m")
+    tab.click("Create")
+    expect(main.locator("dl")).to_contain_text("1h30m")
+
+    tab.click("Repeat")
+    tab.fill("Times", "2")
+    tab.click("Submit")
+    expect(main.locator("dl")).to_contain_text("abab")
+    assert "perhaps-secret" not in tab.page.content()
+
+    tab.go(f"{mount}/statistics")
+    expect(main.locator("dl")).to_have_text("Notes1")
+
+    tab.go(f"sys/mounts/{mount}/tune")
+    tab.click("Disable")
+    tab.page.get_by_label("to confirm").fill(mount)
+    tab.click("Disable")
+    tab.expect_title("Home")
+    assert f"{mount}/" not in api.read("sys/mounts")
+
+
+def test_opening_a_page_creates_no_lease_and_submitting_it_does(tab, api):
+    with running_rabbitmq() as broker:
+        mount = api.mount("rabbitmq")
+        api.write(f"{mount}/config/connection", **broker.connection)
+        api.write(f"{mount}/roles/app", tags="monitoring")
+        for route in (f"{mount}/", *tab.page.evaluate(LIST_PAGES, f"{mount}/")):
+            tab.go(route)
+        assert api.send("LIST", f"sys/leases/lookup/{mount}")[0] == 404
+        tab.go(f"{mount}/roles/app")
+        tab.click("Creds")
+        tab.click("Generate")
+        expect(tab.page.locator("main dl")).to_contain_text(f"{mount}/creds/app/")
+        api.write(f"sys/leases/revoke-prefix/{mount}", sync=True)
+
+
+def test_a_certificate_is_issued_with_its_key_masked(tab):
+    tab.go("pki/roles/web")
+    tab.click("Issue")
+    tab.fill("Common name", "new.example.com")
+    tab.page.keyboard.press("Enter")
+    expect(tab.page.locator("main dl")).to_contain_text("BEGIN CERTIFICATE")
+    assert "PRIVATE KEY" not in tab.page.content()
+    with tab.page.expect_download() as download:
+        tab.click("Download private_key")
+    assert "PRIVATE KEY" in download.value.path().read_text()
+
+
+def test_transit_encodes_and_decodes_base64(tab):
+    tab.go("transit/encrypt/orders")
+    tab.fill("Plaintext", "Grüße")
+    tab.click("Submit")
+    ciphertext = tab.page.locator("main dd pre").inner_text()
+    tab.go("transit/decrypt/orders")
+    tab.fill("Ciphertext", ciphertext)
+    tab.click("Submit")
+    tab.click("Reveal decoded plaintext")
+    expect(tab.page.locator("main dd pre")).to_have_text("Grüße")

@@ -1,0 +1,155 @@
+"""Logging in and out, with each method and in several tabs, and the login page of our OIDC provider."""
+
+import time
+from urllib.parse import parse_qs, urlencode, urlsplit
+
+import pytest
+from playwright.sync_api import expect
+from support.authenticator import Authenticator
+from support.browser import API, unique
+from support.openid import CLIENT_ID, CLIENT_SECRET, running_provider
+from support.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
+
+READ_TOKEN = "import('/ui/api.js').then((api) => api.getToken())"
+
+
+@pytest.fixture
+def userpass(api):
+    mount = unique("staff")
+    api.write(f"sys/auth/{mount}", type="userpass")
+    api.write(f"auth/{mount}/users/ann", password="ann-pw")
+    return mount
+
+
+def submit_password(tab, mount, method="userpass"):
+    tab.page.get_by_label("Method").select_option(method)
+    tab.page.get_by_label("Username", exact=True).fill("ann")
+    tab.page.get_by_label("Password", exact=True).fill("ann-pw")
+    tab.page.get_by_label("Mount path").fill(mount)
+    tab.page.keyboard.press("Enter")
+
+
+def is_valid(api, token):
+    return API(api.address, token).send("GET", "auth/token/lookup-self")[0] == 200
+
+
+def test_the_login_is_small_and_accepts_a_token(open_tab, api):
+    tab = open_tab()
+    responses = []
+    tab.page.on("response", lambda response: responses.append(response))  # noqa: PLW0108 -- Playwright cannot wrap a builtin
+    tab.page.goto(api.address, wait_until="networkidle")
+    assert len([response for response in responses if response.ok]) <= 10
+    assert sum(len(response.body()) for response in responses if response.ok) <= 60_000
+    field = tab.page.locator("input").first
+    expect(field).to_be_focused()
+    expect(tab.page.get_by_label("Token")).to_have_count(1)
+
+    tab.allow("status of 403")
+    field.fill("wrong")
+    field.press("Enter")
+    expect(tab.page.get_by_role("alert")).to_contain_text("invalid or expired")
+    expect(field).to_have_value("wrong")
+
+    token = api.write("auth/token/create")["auth"]["client_token"]
+    field.fill(f" {token} ")
+    field.press("Enter")
+    expect(tab.page.locator("main")).to_contain_text("secret/")
+    tab.page.get_by_label("Log out").click()
+    expect(field).to_have_value("")
+    assert is_valid(api, token), "a token that the user typed must survive the logout"
+
+
+def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
+    first = open_tab()
+    first.load()
+    submit_password(first, userpass)
+    first.expect_title("Home")
+    token = first.page.evaluate(READ_TOKEN)
+    second = open_tab(beside=first)
+    second.page.goto(f"{api.address}/ui/vault/secrets/cubbyhole/list")
+    second.expect_title("cubbyhole")
+    assert second.page.url == f"{api.address}/ui/#cubbyhole/"
+    second.page.get_by_label("Log out").click()
+    expect(first.page.get_by_label("Token")).to_be_visible()
+    assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
+
+
+def test_a_revoked_token_returns_to_the_login(tab, api):
+    token = api.create_token('path "secret/*" { capabilities = ["list"] }')
+    tab.switch_token(token)
+    api.write("auth/token/revoke", token=token)
+    tab.allow("status of 403")
+    tab.page.get_by_role("link", name="secret", exact=True).click()
+    expect(tab.page.locator("main")).to_contain_text("expired or was revoked")
+
+
+def test_ldap_login(tab, api, slapd):
+    mount = unique("ldap")
+    api.write(f"sys/auth/{mount}", type="ldap")
+    api.write(f"auth/{mount}/config", url=slapd.url, userdn=PEOPLE, binddn=ADMIN, bindpass=ADMIN_PASSWORD)
+    tab.page.get_by_label("Log out").click()
+    submit_password(tab, mount, "ldap")
+    expect(tab.page.get_by_role("banner")).to_contain_text("ann")
+
+
+def test_mfa_follows_the_password(tab, api, userpass):
+    entity = api.write(f"auth/{userpass}/login/ann", password="ann-pw")["auth"]["entity_id"]
+    method = api.write("identity/mfa/method/totp", issuer="test")["data"]["method_id"]
+    url = api.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)["data"]["url"]
+    api.write(f"identity/mfa/login-enforcement/{userpass}", mfa_method_ids=[method], identity_entity_ids=[entity])
+    tab.page.get_by_label("Log out").click()
+    submit_password(tab, userpass)
+    tab.allow("status of 403")
+    tab.page.get_by_label("Passcode").fill("1")
+    tab.click("Verify")
+    expect(tab.page.get_by_role("alert")).to_be_visible()
+    tab.page.get_by_label("Passcode").fill(Authenticator(url, time.time).passcode())
+    tab.click("Verify")
+    tab.expect_title("Home")
+
+
+def test_oidc_login_of_an_advertised_mount(open_tab, api):
+    mount = unique("sso")
+    with running_provider() as provider:
+        api.write(f"sys/auth/{mount}", type="oidc", config={"listing_visibility": "unauth"})
+        api.write(
+            f"auth/{mount}/config",
+            oidc_discovery_url=provider.address,
+            oidc_discovery_ca_pem=provider.certificate,
+            oidc_client_id=CLIENT_ID,
+            oidc_client_secret=CLIENT_SECRET,
+            jwt_supported_algs="ES256",
+            default_role="staff",
+        )
+        callback = f"{api.address}/ui/vault/auth/{mount}/oidc/callback"
+        api.write(f"auth/{mount}/role/staff", user_claim="sub", allowed_redirect_uris=[callback])
+        tab = open_tab(ignore_https_errors=True)
+        tab.load()
+        tab.page.get_by_label("Method").select_option(f"{mount}/")
+        tab.click("Log in")
+        expect(tab.page.get_by_role("banner")).to_contain_text(f"{mount}-ann")
+        tab.page.context.close()  # its connections would keep the provider from stopping
+
+
+def test_our_provider_logs_a_user_in_and_redirects_only_to_the_client(open_tab, api, userpass):
+    name, target = unique("wiki"), f"{api.address}/v1/sys/health"
+    api.write(f"identity/oidc/client/{name}", redirect_uris=[target], assignments=["allow_all"])
+    client = api.read(f"identity/oidc/client/{name}")
+    page = api.send("GET", "identity/oidc/provider/default/.well-known/openid-configuration")[1][
+        "authorization_endpoint"
+    ]
+    query = {"client_id": client["client_id"], "response_type": "code", "scope": "openid", "state": "a&b"}
+    tab = open_tab()
+    tab.allow("status of 400", "favicon")
+    tab.page.goto(f"{page}?{urlencode({**query, 'redirect_uri': f'{api.address}/v1/sys/leader'})}")
+    submit_password(tab, userpass)
+    expect(tab.page.get_by_role("alert")).to_contain_text("redirect_uri is not allowed")
+
+    tab.page.goto(f"{page}?{urlencode({**query, 'redirect_uri': target})}")
+    submit_password(tab, userpass)
+    tab.page.wait_for_url(f"{target}?*")
+    returned = parse_qs(urlsplit(tab.page.url).query)
+    assert returned["state"] == ["a&b"]
+    credentials = {key: client[key] for key in ("client_id", "client_secret")}
+    exchange = {"grant_type": "authorization_code", "code": returned["code"][0], "redirect_uri": target}
+    assert api.write("identity/oidc/provider/default/token", **exchange, **credentials)["id_token"]

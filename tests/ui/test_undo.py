@@ -1,0 +1,114 @@
+"""One keystroke undoes a change, unless the data has changed again."""
+
+from dataclasses import dataclass, field
+
+import pytest
+from support.browser import unique
+
+OLD_POLICY, NEW_POLICY = (f'path "{path}" {{ capabilities = ["read"] }}' for path in ("old", "new"))
+
+
+@dataclass(frozen=True)
+class Change:
+    """In all texts, `@` stands for the name of a new mount of type `kind`."""
+
+    kind: str
+    path: str
+    """The API path that the change affects, and whose data must be restored."""
+    initial: dict | None
+    route: str
+    steps: list[str | tuple[str, str]]
+    """Buttons to click, and fields to fill."""
+    concurrent: dict = field(default_factory=dict)
+
+
+EDIT_SECRET = [("Value 1", "2"), "Review changes", "Save"]
+V1, V3 = {"data": {"a": "1"}}, {"data": {"a": "3"}}
+CHANGES = {
+    "new version": Change("kv-v2", "@/data/a", V1, "@/a?view=edit", EDIT_SECRET, V3),
+    "new secret": Change("kv-v2", "@/data/a", None, "@/a?view=edit", [("Key 1", "a"), "Create"], V3),
+    "deleted version": Change("kv-v2", "@/data/a", V1, "@/a", ["Delete"], V3),
+    "secret metadata": Change(
+        "kv-v2", "@/metadata/a", {"max_versions": 3}, "@/a?view=metadata", [("Custom metadata", "a=b"), "Save"]
+    ),
+    "unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a?view=edit", EDIT_SECRET, {"a": "3"}),
+    "deleted unversioned secret": Change("kv-v1", "@/a", {"a": "1"}, "@/a", ["Delete", "Delete"]),
+    "policy": Change(
+        "kv-v1",
+        "sys/policies/acl/@",
+        {"policy": OLD_POLICY},
+        "sys/policies/acl/@?view=edit",
+        [("Rules", NEW_POLICY), "Review changes", "Save"],
+        {"policy": "# theirs"},
+    ),
+    "deleted policy": Change(
+        "kv-v1", "sys/policies/acl/@", {"policy": OLD_POLICY}, "sys/policies/acl/@", ["Delete", "Delete"]
+    ),
+    "role": Change(
+        "pki",
+        "@/roles/a",
+        {"allowed_domains": "a.example", "ou": "Ops", "require_cn": False},
+        "@/roles/a?view=edit",
+        [("Max TTL", "1h"), "Save"],
+        {"ou": "Dev"},
+    ),
+    "new role": Change("pki", "@/roles/a", None, "@/roles/{name}", [("Name", "a"), "Create"]),
+    "deleted role": Change("pki", "@/roles/a", {"ou": "Ops"}, "@/roles/a", ["Delete", "Delete"]),
+    "user": Change(
+        "kv-v1",
+        "auth/userpass/users/@",
+        {"password": "pw"},
+        "auth/userpass/users/@?view=edit",
+        [("Token policies", "a, b"), "Save"],
+    ),
+    "key settings": Change("transit", "@/keys/a", {}, "@/keys/a?view=edit", [("Auto rotate period", "30d"), "Save"]),
+    "mount settings": Change(
+        "kv-v2",
+        "sys/mounts/@/tune",
+        {"description": "old"},
+        "sys/mounts/@/tune",
+        [("Description", "new"), ("Max lease TTL", "900h"), "Save"],
+        {"description": "theirs"},
+    ),
+}
+
+
+def apply_change(tab, api, change):
+    """Make the change in the UI. Return its API path, a function that reads its data, and the data before it."""
+    mount = unique("undo")
+    api.write(f"sys/mounts/{mount}", type=change.kind)
+    path = change.path.replace("@", mount)
+
+    def read():
+        data = api.read(path)
+        return data and {key: value for key, value in data.items() if key not in {"metadata", "updated_time"}}
+
+    if change.initial is not None:
+        api.write(path, **change.initial)
+    before = read()
+    tab.go(change.route.replace("@", mount))
+    for step in change.steps:
+        tab.click(step) if isinstance(step, str) else tab.fill(*step)
+    tab.expect_status("Undo")
+    tab.page.wait_for_selector("main[aria-busy=false] h1:focus")
+    assert read() != before
+    return path, read, before
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_one_keystroke_undoes_a_change(tab, api, name):
+    _, read, before = apply_change(tab, api, CHANGES[name])
+    tab.page.keyboard.press("Control+z")
+    tab.expect_status("Undone.")
+    assert read() == before
+
+
+@pytest.mark.parametrize("name", [name for name, change in CHANGES.items() if change.concurrent])
+def test_undo_is_refused_after_a_concurrent_change(tab, api, name):
+    path, read, _ = apply_change(tab, api, CHANGES[name])
+    api.write(path, **CHANGES[name].concurrent)
+    theirs = read()
+    tab.allow("status of 400")
+    tab.page.keyboard.press("Control+z")
+    tab.expect_status("was changed in the meantime")
+    assert read() == theirs
