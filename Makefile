@@ -302,6 +302,10 @@ fmt: $(READY) ## Format the code and fix what can be fixed
 docs: $(READY) ## Generate the CLI and configuration references in docs/reference
 	@$(BIN)/python docs/generate.py
 
+.PHONY: screenshot
+screenshot: $(READY) ## Take the screenshot of the web UI, docs/web-ui.png (needs Chromium)
+	@PYTHONPATH=tests $(BIN)/python docs/screenshot.py
+
 .PHONY: lint
 lint: $(READY) ## Format and lint rules, without changing anything
 	@$(BIN)/ruff format --check .

@@ -22,6 +22,7 @@ PROGRAMS = {
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",
+    "ui": "benchmarks.macro.ui",
 }
 
 
