@@ -40,7 +40,7 @@ CHANGES = {
 class Standby:
     """Its active node dies once, after `first` has been awaited with what it was sent."""
 
-    lead = 0
+    active_term = 0
 
     def __init__(self, node, first) -> None:
         self._node, self.first = node, first
