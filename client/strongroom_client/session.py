@@ -7,7 +7,6 @@ from typing import Any, Final, Protocol
 
 from strongroom_client.backoff import REQUEST_BACKOFF
 from strongroom_client.clock import Clock, SystemClock
-from strongroom_client.endpoint import Endpoint, check_token, follow_redirect
 from strongroom_client.errors import (
     ConnectionFailed,
     ContentInvalid,
@@ -21,7 +20,8 @@ from strongroom_client.request import Query, Request, encode_json
 from strongroom_client.response import REDIRECTS, Response, extract_errors
 from strongroom_client.retry import Outcome, classify_response, parse_retry_after
 from strongroom_client.settings import Settings
-from strongroom_client.transport import HeaderPairs, ResponseStream, Transport
+from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream, Transport
+from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
 
 CONNECTIONS_DEFAULT: Final = 10
 """Concurrent requests of one session; the default of `max_connections_per_host` in Vault's agent."""

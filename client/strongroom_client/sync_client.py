@@ -8,8 +8,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, BinaryIO
 
-from strongroom_client.connection_errors import describe_failure
-from strongroom_client.endpoint import Endpoint, check_token, follow_redirect
 from strongroom_client.errors import APIError, ClientError, ConnectionFailed, ResponseInvalid
 from strongroom_client.request import (
     Query,
@@ -20,8 +18,10 @@ from strongroom_client.request import (
 from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, extract_errors
 from strongroom_client.retry import compute_retry_delay, is_retryable
 from strongroom_client.settings import Settings, redact_address
-from strongroom_client.sync_transport import describe_peer, open_connection
-from strongroom_client.tls import create_tls_context
+from strongroom_client.transports.connection_errors import describe_failure
+from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
+from strongroom_client.transports.sync_transport import describe_peer, open_connection
+from strongroom_client.transports.tls import create_tls_context
 
 UPLOAD_BYTES = 256 * 1024
 """The chunk size for file uploads."""

@@ -70,7 +70,9 @@ def test_what_grows_with_the_store_is_told():
 def test_a_sample_belongs_to_the_innermost_step():
     outer = "run (asyncio/runners.py:118);Listener._ask (strongroom_node/http/server/listener.py:293)"
     pipeline = f"{outer};Gateway._here (strongroom_node/ha/gateway.py:191);Pipeline.handle (strongroom_node/core/pipeline.py:50)"
-    read = f"{pipeline};Pipeline._call_engine (strongroom_node/core/pipeline.py:159);get (strongroom_storage/view.py:34)"
+    read = (
+        f"{pipeline};Pipeline._call_engine (strongroom_node/core/pipeline.py:159);get (strongroom_storage/view.py:34)"
+    )
     assert steps.shares([f"{outer} 2", f"{read} 5", f"{pipeline} 1", "run (asyncio/runners.py:118) 2"]) == {
         "event loop": 0.2,
         "connection": 0.2,

@@ -5,7 +5,7 @@ from unittest import mock
 
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
-from strongroom_node.core.parts import build_components
+from strongroom_node.core.components import build_components
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response

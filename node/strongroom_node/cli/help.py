@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 _PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}

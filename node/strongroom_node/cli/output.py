@@ -8,15 +8,15 @@ from strongroom_client.request import WARNING_HEADER, escape_markup
 from strongroom_client.response import Body, Response, ResponseEnvelope
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
-from strongroom_node.cli.go_format import (
+from strongroom_node.cli.formats.go_format import (
     format_go_value,
     format_quoted_list,
     format_seconds,
     is_duration_name,
     wrap_text,
 )
+from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.streams import OutputFailed
-from strongroom_node.cli.table import format_key_value_table
 
 Row = tuple[str, str]
 INFINITY = "∞"
@@ -30,7 +30,7 @@ def format_json(value: Any) -> str:
 
 def format_yaml(value: Any) -> str:
     """Format a value as YAML with sorted keys and no trailing newline."""
-    from strongroom_node.cli.yaml_text import dump_yaml
+    from strongroom_node.cli.formats.yaml_format import dump_yaml
 
     return dump_yaml(value).rstrip("\n")
 

@@ -7,7 +7,7 @@ from typing import BinaryIO, NamedTuple, TextIO
 
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
-from strongroom_node.cli.table import fit_table, format_table
+from strongroom_node.cli.formats.table import fit_table, format_table
 
 INPUT_BYTES_MAX = 64 * 1024 * 1024
 STDIN = "standard input"

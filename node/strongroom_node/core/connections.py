@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.core.router import Route, Router
+from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount

@@ -17,12 +17,12 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
+from strongroom_node.core.components import build_components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.host import HostServices
 from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.mount_manager import MountManager
-from strongroom_node.core.parts import build_components
+from strongroom_node.core.mounts.manager import MountManager
 from strongroom_node.core.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import ClusterSettings

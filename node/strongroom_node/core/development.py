@@ -3,7 +3,7 @@
 from strongroom_node.core.bootstrap import build_development_mount
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 
 
 async def set_up_development(keeper: SealManager, parts: Components) -> str:

@@ -9,7 +9,7 @@ import structlog
 from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.ha.gateway import Gateway, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Request

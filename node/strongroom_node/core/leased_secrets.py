@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.router import Route, Router
+from strongroom_node.core.mounts.router import Route, Router
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.lease import Lease
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable

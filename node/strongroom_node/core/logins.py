@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.core.parts import Components
-from strongroom_node.core.router import Route
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity.mfa.factors import Factors, parse_headers
 from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.pending import PendingLogins

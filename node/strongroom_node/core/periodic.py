@@ -7,8 +7,8 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.router import Route
+from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.sdk.mount import Mount
 
 PERIOD_SECONDS: Final = 60.0

@@ -3,11 +3,11 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from strongroom_node.core.components import Components
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.mounts import build_no_route_error
-from strongroom_node.core.parts import Components
-from strongroom_node.core.router import Route, trim_trailing_slash
+from strongroom_node.core.mounts.router import Route, trim_trailing_slash
+from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import is_address_allowed

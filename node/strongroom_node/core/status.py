@@ -5,7 +5,7 @@ from typing import Any
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.ha.snapshots.stream import SnapshotSource
 
 

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.connections import ExternalSystems
-from strongroom_node.core.mounts import MountTable
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.thread_pool import ThreadPool
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.lease import PendingCreation

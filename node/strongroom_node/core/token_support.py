@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.router import Router
+from strongroom_node.core.mounts.router import Router
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore

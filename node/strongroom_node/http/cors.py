@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.settings import CORSSettings
 from strongroom_node.http.wire.head import RequestHead

@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.ha.gateway import RequestRunner
 from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
 from strongroom_node.http import local

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import EncodedResponse

@@ -3,7 +3,7 @@
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported

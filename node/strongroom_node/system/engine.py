@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive

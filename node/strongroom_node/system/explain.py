@@ -8,8 +8,8 @@ import ipaddress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Components
-from strongroom_node.core.router import Route, trim_trailing_slash
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE

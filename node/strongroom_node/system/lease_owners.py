@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals, derive_owner, describe_origin
 from strongroom_node.sdk.errors import BadRequest

@@ -4,8 +4,14 @@ from typing import Any
 
 import msgspec
 
-from strongroom_node.core.mounts import PROTECTED_PATHS, Mount, MountConfig, generate_accessor, normalize_mount_path
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.table import (
+    PROTECTED_PATHS,
+    Mount,
+    MountConfig,
+    generate_accessor,
+    normalize_mount_path,
+)
 from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration

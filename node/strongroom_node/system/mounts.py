@@ -3,8 +3,8 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.mounts import PROTECTED_PATHS, Mount, normalize_mount_path
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where

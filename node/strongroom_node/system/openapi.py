@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path

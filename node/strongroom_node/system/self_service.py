@@ -1,6 +1,6 @@
 """Authorization for the paths that every valid token may use unless a policy denies them."""
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, PolicyDenied

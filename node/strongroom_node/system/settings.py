@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.core.router import Route, Router
+from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text

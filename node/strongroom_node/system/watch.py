@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled

@@ -20,9 +20,9 @@ from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
+    from strongroom_node.core.components import Components
     from strongroom_node.core.connections import ConfiguredSystem
     from strongroom_node.core.core import Core
-    from strongroom_node.core.parts import Components
 
 _DUE_DIGITS: Final = 16
 

@@ -14,10 +14,10 @@ from strongroom_cluster.mirror import MirrorStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordLost
+from strongroom_node.core.components import Components, build_components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.parts import Components, build_components
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner

@@ -8,10 +8,10 @@ from support.fake_vault import Answer, Asked, FakeVault, running_fake
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli import drill_load
 from strongroom_node.cli.commands import drill
-from strongroom_node.cli.drill_load import OperationStats, RequestSample, summarize_samples
-from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
+from strongroom_node.cli.drill import load
+from strongroom_node.cli.drill.load import OperationStats, RequestSample, summarize_samples
+from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.progress import ProgressLine
 
 MOUNT = "strongroom-drill/"
@@ -57,7 +57,7 @@ def reply(body, status=200):
 def vault(monkeypatch):
     monkeypatch.setattr(drill, "SETTLE_SECONDS", 0.01)
     monkeypatch.setattr(drill, "POLL_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(drill_load, "INTERVAL_SECONDS", 0.02)
+    monkeypatch.setattr(load, "INTERVAL_SECONDS", 0.02)
     with running_fake(vault=FakeCluster()) as fake:
         yield fake
 
@@ -153,7 +153,7 @@ def test_an_api_address_that_nodes_share_belongs_to_a_load_balancer(vault):
 
 
 def test_a_tls_client_is_never_sent_to_a_plain_address(vault, monkeypatch):
-    monkeypatch.setattr("strongroom_node.cli.drill_route._read_cluster_id", lambda *_: "c1")
+    monkeypatch.setattr("strongroom_node.cli.drill.route._read_cluster_id", lambda *_: "c1")
     addresses = {"n0": "https://127.0.0.1:1", "n1": vault.address, "n2": "https://127.0.0.1:2"}
     assert find_reachable_standbys(SyncClient(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
 

@@ -7,7 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")

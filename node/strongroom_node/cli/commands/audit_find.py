@@ -8,9 +8,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.table import escape_controls
 
 PAGE_ENTRIES: Final = 1000
 """The server's maximum per node and response."""

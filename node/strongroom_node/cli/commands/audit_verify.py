@@ -10,8 +10,8 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import format_table
 
 _ERROR_PREFIX: Final = "Error verifying the audit log"
 _WRITE_GRACE_SECONDS: Final = 0.5

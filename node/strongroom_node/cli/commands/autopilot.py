@@ -9,9 +9,9 @@ from strongroom_node.cli.commands.raft import DR_TOKEN
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
+from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.table import format_key_value_table
 
 CONFIG_PATH: Final = "sys/storage/raft/autopilot/configuration"
 CONFIG: Final = {

@@ -8,9 +8,9 @@ from strongroom_node.cli.commands.generate_root import read_share
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value, print_warnings
-from strongroom_node.cli.table import align_columns
 
 _INIT_PATH: Final = "sys/seal-change/init"
 _NOT_STARTED: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'

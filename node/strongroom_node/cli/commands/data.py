@@ -9,9 +9,9 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
+from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
-from strongroom_node.cli.table import format_table
 
 FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))
 DETAILED: Final = Flag("detailed", "Show more about each item, where the path knows more.", kind="bool")

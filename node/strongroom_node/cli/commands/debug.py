@@ -18,7 +18,7 @@ from strongroom_node.cli.commands.monitor import FORMATS, READ_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 
 POLLED_PATHS: Final = {
     "config": "sys/config/state/sanitized",

@@ -12,9 +12,9 @@ from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.drill_load import TIMEOUT_SECONDS, LoadGenerator
-from strongroom_node.cli.drill_report import build_report, format_report
-from strongroom_node.cli.drill_route import find_reachable_standbys, is_active_node
+from strongroom_node.cli.drill.load import TIMEOUT_SECONDS, LoadGenerator
+from strongroom_node.cli.drill.report import build_report, format_report
+from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value

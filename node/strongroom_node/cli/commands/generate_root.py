@@ -11,10 +11,10 @@ from strongroom_node.cli.commands.pgp_keys import read_key
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.cli.table import align_columns
 
 OTP_LENGTH_DEFAULT: Final = 28
 STATUS_KEYS: Final = (

@@ -9,7 +9,7 @@ from strongroom_node.cli.commands.pgp_keys import read_key, read_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import print_once, print_value, print_warnings
 
 SHARES_DEFAULT: Final = 5

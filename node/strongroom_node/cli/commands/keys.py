@@ -8,9 +8,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
+from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import align_columns
 
 
 def _read_key_status(context: Context) -> Body:

@@ -10,7 +10,8 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.go_format import format_go_value, format_seconds, is_duration_name
+from strongroom_node.cli.formats.go_format import format_go_value, format_seconds, is_duration_name
+from strongroom_node.cli.formats.table import format_banner, format_key_value_table, format_map_banner
 from strongroom_node.cli.output import (
     print_field,
     print_secret,
@@ -18,7 +19,6 @@ from strongroom_node.cli.output import (
     print_warnings,
     report_no_value,
 )
-from strongroom_node.cli.table import format_banner, format_key_value_table, format_map_banner
 
 _SECTION: Final = "Common Options"
 

@@ -6,9 +6,9 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.table import escape_controls
 
 PAGE_RESULTS: Final = 1000
 """The server's maximum per response."""

@@ -14,7 +14,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import get_secret_field, print_secret
 
 UNKNOWN_METHOD: Final = (

@@ -6,7 +6,7 @@ from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import SendLoginRequest
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
 MFA_STILL_REQUIRED: Final = (

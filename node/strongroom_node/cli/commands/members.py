@@ -6,7 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import format_bytes
 

@@ -18,7 +18,7 @@ from strongroom_node.cli.commands.mounts import (
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_response_warnings
 
 DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")

@@ -10,7 +10,7 @@ from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")

@@ -7,8 +7,8 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value
-from strongroom_node.cli.table import format_table
 
 _CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "add_basic_constraints")
 _SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")

@@ -9,8 +9,8 @@ from strongroom_node.cli.commands.pki_health_config import PARENTS, HealthConfig
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import fit_table
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import fit_table
 
 Status = Literal["ok", "informational", "warning", "critical", "insufficient_permissions"]
 CODES: Final[dict[str, int]] = {

@@ -7,7 +7,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_map, print_map_field, print_response_warnings, print_value
 
 DETAIL_KEYS: Final = ("type", "name", "version", "builtin", "deprecation_status")

@@ -9,7 +9,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.engines import CAPABILITIES, find_misplaced_policy_paths, list_visible_engines
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.streams import read_file
 
@@ -85,7 +85,7 @@ def _delete_policy(context: Context) -> int:
 def _format_policy(context: Context) -> int:
     import os
 
-    from strongroom_node.cli.hcl_format import FormatFailed, format_hcl
+    from strongroom_node.cli.formats.hcl_format import FormatFailed, format_hcl
 
     path = os.path.expanduser(context.arguments[0])  # noqa: PTH111
     try:

@@ -10,9 +10,9 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import read_file
-from strongroom_node.cli.table import escape_controls, format_table
 
 DENIED: Final = 3
 """The exit code for a denied request; 1 and 2 mean that the command itself failed."""

@@ -7,10 +7,10 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.cli.streams import read_file
-from strongroom_node.cli.table import format_table
 
 PEM: Final = "-----BEGIN"
 CONFIGURATION: Final = "sys/storage/raft/configuration"

@@ -8,10 +8,10 @@ from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_once, print_secret, print_value
 from strongroom_node.cli.streams import NotTerminal
-from strongroom_node.cli.table import format_key_value_table
 
 _COMMON: Final = "Common Options"
 _BACKUP: Final = "Backup Options"

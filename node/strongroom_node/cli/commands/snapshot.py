@@ -13,10 +13,10 @@ from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
-from strongroom_node.cli.table import format_table
 
 CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0

@@ -7,9 +7,9 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT
-from strongroom_node.cli.go_format import format_go_value
+from strongroom_node.cli.formats.go_format import format_go_value
+from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import format_key_value_table
 
 HELP: Final = """Prints whether the server is initialized and sealed, and its place in the cluster.
 

@@ -9,7 +9,7 @@ from strongroom_node.cli.commands.status import merge_status, print_status, read
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.go_format import format_go_value, wrap_text
+from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
 KEY_PROMPT: Final = "Unseal Key (will be hidden): "

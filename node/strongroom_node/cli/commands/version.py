@@ -7,8 +7,8 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.table import align_columns
 from strongroom_node.cli.version import format_version_line
 
 NOTE: Final = """

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from strongroom_node.cli.go_format import wrap_text
+from strongroom_node.cli.formats.go_format import wrap_text
 
 GAP = "    "
 EMPTY = "n/a"

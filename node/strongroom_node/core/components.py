@@ -9,9 +9,9 @@ from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.connections import ExternalSystems
 from strongroom_node.core.leased_secrets import LeasedSecrets
-from strongroom_node.core.mounts import MountTable
-from strongroom_node.core.plugins import PluginCatalog
-from strongroom_node.core.router import Router
+from strongroom_node.core.mounts.plugins import PluginCatalog
+from strongroom_node.core.mounts.router import Router
+from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.system_view import EngineServices
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool

@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 
 import h11
 
-from strongroom_client.connection_errors import describe_failure
-from strongroom_client.endpoint import PORTS, Target, build_basic_auth, find_proxy
 from strongroom_client.errors import ConnectionFailed, ContentInvalid
 from strongroom_client.request import Request
 from strongroom_client.response import RESPONSE_BYTES_MAX, Response
 from strongroom_client.settings import Settings
-from strongroom_client.tls import create_tls_context
+from strongroom_client.transports.connection_errors import describe_failure
+from strongroom_client.transports.endpoint import PORTS, Target, build_basic_auth, find_proxy
+from strongroom_client.transports.tls import create_tls_context
 
 CONNECT_TIMEOUT_SECONDS: Final = 10.0
 """Bounds the TCP and TLS handshakes, so that a dead node does not use up the whole request timeout."""

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from strongroom_node.core.engine_cleanup import close_in_background
-from strongroom_node.core.mounts import MountTable, build_no_route_error
+from strongroom_node.core.mounts.engine_cleanup import close_in_background
+from strongroom_node.core.mounts.table import MountTable, build_no_route_error
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount

@@ -1,7 +1,7 @@
 """Evaluation and formatting of a failover drill's measurements. No I/O."""
 
 from strongroom_client.response import Body
-from strongroom_node.cli.drill_load import (
+from strongroom_node.cli.drill.load import (
     NO_RESPONSE,
     LoadGenerator,
     OperationStats,

@@ -11,11 +11,11 @@ import trustme
 from support.fake_vault import FakeVault, running_fake
 from support.server import free_port
 
-from strongroom_client.endpoint import Target
 from strongroom_client.errors import ConnectionFailed, SettingsInvalid
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
-from strongroom_client.sync_transport import open_connection
+from strongroom_client.transports.endpoint import Target
+from strongroom_client.transports.sync_transport import open_connection
 
 NAME = "vault.test"
 

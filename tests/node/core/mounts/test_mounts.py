@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
-from strongroom_node.core.mounts import normalize_mount_path
+from strongroom_node.core.mounts.table import normalize_mount_path
 from strongroom_node.sdk import errors
 
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from strongroom_node.core import engine_cleanup as closing_module
-from strongroom_node.core.engine_cleanup import close_in_background
+from strongroom_node.core.mounts import engine_cleanup as closing_module
+from strongroom_node.core.mounts.engine_cleanup import close_in_background
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.path import Path

@@ -10,7 +10,7 @@ import trustme
 
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
-from strongroom_client.tls import create_tls_context
+from strongroom_client.transports.tls import create_tls_context
 
 
 @pytest.fixture(scope="module")

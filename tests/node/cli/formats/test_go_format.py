@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.cli.go_format import (
+from strongroom_node.cli.formats.go_format import (
     format_go_value,
     format_quoted_list,
     format_seconds,

@@ -5,9 +5,9 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping
 
-from strongroom_client.endpoint import PORTS, Target, build_basic_auth, find_proxy
 from strongroom_client.settings import Settings
-from strongroom_client.tls import create_tls_context
+from strongroom_client.transports.endpoint import PORTS, Target, build_basic_auth, find_proxy
+from strongroom_client.transports.tls import create_tls_context
 
 
 class UnixConnection(http.client.HTTPConnection):

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from strongroom_node.core.parts import Components
+from strongroom_node.core.components import Components
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX

@@ -3,8 +3,7 @@ import os
 import pty
 import termios
 
-from strongroom_node.cli.streams import Streams
-from strongroom_node.cli.table import (
+from strongroom_node.cli.formats.table import (
     align_columns,
     fit_table,
     format_banner,
@@ -12,6 +11,7 @@ from strongroom_node.cli.table import (
     format_map_banner,
     format_table,
 )
+from strongroom_node.cli.streams import Streams
 
 
 def test_columns() -> None:

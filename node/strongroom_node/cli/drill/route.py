@@ -5,9 +5,9 @@ import socket
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from strongroom_client.endpoint import PORTS
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import SyncClient
+from strongroom_client.transports.endpoint import PORTS
 
 PROBE_TIMEOUT_SECONDS = 3.0
 

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_client.json_text import Number
-from strongroom_node.cli.yaml_text import dump_yaml
+from strongroom_node.cli.formats.yaml_format import dump_yaml
 
 # From the core schema of YAML 1.2.2, section 10.3.2: what a bare word is, if it is no text.
 NOT_TEXT_IN_12 = re.compile(

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node import hcl
-from strongroom_node.cli.hcl_format import FormatFailed, format_hcl
+from strongroom_node.cli.formats.hcl_format import FormatFailed, format_hcl
 
 SOURCE = """# top
 path "secret/*" { capabilities=["read",
