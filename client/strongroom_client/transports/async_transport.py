@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import socket
 import ssl
 import time
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 import h11
@@ -225,26 +227,30 @@ class Transport:
     async def _connect(self, route: _Route) -> _Connection:
         if route.socket_path:
             return _Connection(*await asyncio.open_unix_connection(route.socket_path))
-        tls = self.load_tls() if route.is_tls else None
-        connection = _Connection(*await asyncio.open_connection(*(route.proxy or (route.host, route.port))))
-        try:
-            if tls is not None:
-                if route.proxy is not None:
-                    await _open_tunnel(connection, route)
-                await connection.writer.start_tls(tls, server_hostname=self._settings.tls_server_name or route.host)
-        except BaseException:
-            connection.close()
-            raise
-        return connection
+        if not route.is_tls:
+            return _Connection(*await asyncio.open_connection(*(route.proxy or (route.host, route.port))))
+        # Not `start_tls`: it keeps the stream's buffer, whose plaintext would then pass for the server's response.
+        connect = partial(
+            asyncio.open_connection, ssl=self.load_tls(), server_hostname=self._settings.tls_server_name or route.host
+        )
+        if route.proxy is None:
+            return _Connection(*await connect(route.host, route.port))
+        return _Connection(*await connect(sock=await _open_tunnel(route.proxy, route)))
 
 
-async def _open_tunnel(connection: _Connection, route: _Route) -> None:
+async def _open_tunnel(proxy: tuple[str, int], route: _Route) -> socket.socket:
+    """Return a socket that a proxy has connected to the server. The caller owns it."""
     authority = f"[{route.host}]:{route.port}" if ":" in route.host else f"{route.host}:{route.port}"
     head = h11.Request(method="CONNECT", target=authority, headers=[("Host", authority), *route.proxy_headers])
-    response = await connection.send(head, None)
-    if response.status_code >= 300:
-        raise OSError(f"tunnel connection failed: {response.status_code}")
-    connection.protocol = h11.Connection(h11.CLIENT)
+    connection = _Connection(*await asyncio.open_connection(*proxy))
+    try:
+        response = await connection.send(head, None)
+        if response.status_code >= 300:
+            raise OSError(f"tunnel connection failed: {response.status_code}")
+        tunnel: socket.socket = connection.writer.get_extra_info("socket").dup()
+        return tunnel
+    finally:
+        connection.close()
 
 
 def _build_head(request: Request, target: Target, route: _Route, headers: HeaderPairs) -> h11.Request:

@@ -168,3 +168,25 @@ async def test_a_long_poll_yields_chunks_and_fails_after_silence(scripted, sessi
         stream._timeout_seconds = 0.01
         with pytest.raises(ConnectionFailed, match="stalled"):
             await anext(stream)
+
+
+async def test_plaintext_that_follows_the_response_to_connect_is_never_read_as_a_response(secured, ca):
+    async def copy(reader, writer):
+        while chunk := await reader.read(65536):
+            writer.write(chunk)
+
+    async def tunnel(reader, writer):
+        await read_request(reader)
+        server_reader, server_writer = await asyncio.open_connection(HOST, secured.port)
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n".ljust(64) + respond(201))
+        try:
+            await asyncio.gather(copy(reader, server_writer), copy(server_reader, writer), return_exceptions=True)
+        finally:
+            server_writer.close()
+
+    async with LoopbackServer(tunnel) as proxy:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(
+                "strongroom_client.transports.async_transport.READ_BYTES", 64
+            )  # so that one segment outlasts the first read
+            assert await send(configure(secured, ca, proxy=f"{HOST}:{proxy.port}")) == 200
