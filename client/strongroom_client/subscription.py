@@ -45,9 +45,18 @@ class WatchEntry:
             subscription.notify()
 
     def set_index(self, index: int) -> None:
-        """Record a new index. A lease's index also changes when it is renewed, which is no news."""
+        """Record a new index. For a lease, only 0 is a change: it was revoked or has expired."""
         self.index, self.state, self.denials = index, WatchState.WATCHED, 0
         if not self.is_lease or index == 0:
+            self.notify()
+
+    def mark_open(self) -> None:
+        """Record that the server is waiting on `index`.
+
+        The index of a listing or a missing secret can recur, so it does not prove that a poll saw the current state.
+        """
+        was_polled, self.state, self.is_open = self.state is WatchState.POLLED, WatchState.WATCHED, True
+        if was_polled and not self.is_lease and (self.index == 0 or self.name.endswith("/")):
             self.notify()
 
     def fall_back(self, state: WatchState = WatchState.POLLED) -> None:

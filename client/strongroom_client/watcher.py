@@ -182,7 +182,7 @@ class _Batch:
                 first_chunk = await anext(stream, b"")
                 if stream.status == 200 and first_chunk.isspace():
                     for entry in entries:
-                        entry.state, entry.is_open = WatchState.WATCHED, True
+                        entry.mark_open()
                 response = await stream.read()
         finally:
             for entry in entries:

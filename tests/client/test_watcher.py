@@ -134,3 +134,15 @@ async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
         await subscription.wait()
         await asyncio.gather(subscription.wait(), clock.skip(85))
     assert not scripted.requests
+
+
+@pytest.mark.parametrize(("path", "index"), [("folder/", 5), ("missing", 0)])
+async def test_an_index_that_can_recur_is_not_trusted_after_an_outage(scripted, watcher, clock, path, index):
+    """A poll during the outage may have seen a name that has disappeared again."""
+    waiting = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n \r\n"
+    scripted.script(WATCH, result({path: index}), DISCONNECT, waiting)
+    changes = []
+    subscription = watcher.watch_path(path, on_change=lambda: changes.append(1))
+    await clock.skip(0.25)
+    await wait_until(lambda: subscription.is_open)
+    assert changes == [1, 1]
