@@ -55,7 +55,7 @@ class TokenRenewer:
         self._login_error: ClientError | None = None
         self._logged_in_at = -LOGIN_INTERVAL_SECONDS_MIN
         self._check_lock = asyncio.Lock()
-        self._checks_started = 0
+        self._checks_started = self._last_finished_check = 0
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call `callback` after each login that yields a different token. Return a function that unsubscribes."""
@@ -80,13 +80,14 @@ class TokenRenewer:
         """Return whether a token that got a 403 is still valid. If not, discard it and log in again."""
         checks_before = self._checks_started
         async with self._check_lock:
-            # A lookup that started after the caller's 403 holds for the caller too.
-            if token == self.token and checks_before == self._checks_started:
+            # A lookup that started after the caller's 403 holds for the caller too, unless it was cancelled.
+            if token == self.token and self._last_finished_check <= checks_before:
                 self._checks_started += 1
                 try:
                     await self._session.request("GET", "auth/token/lookup-self", token=token, retries=0)
                 except RequestRejected as error:
                     self._discard_if_invalid(token, error)
+                self._last_finished_check = self._checks_started
         return token == self.token
 
     def restore(self, envelope: ResponseEnvelope) -> None:

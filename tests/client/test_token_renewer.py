@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.client_clock import wait_until
-from support.scripted_http import DISCONNECT, fail, respond
+from support.scripted_http import DISCONNECT, fail, hang, respond
 
 from strongroom_client import RequestRejected, approle
 from strongroom_client.token_renewer import TokenRenewer
@@ -112,3 +112,14 @@ async def test_a_wrapped_login_is_repeated_only_on_request(scripted, session, cl
     renewer.request_login()
     await wait_until(lambda: seen == ["a", "b"])
     assert [request.get_header("X-Vault-Wrap-TTL") for request in scripted.requests] == ["5m", "5m"]
+
+
+async def test_a_cancelled_lookup_does_not_confirm_the_token_for_other_callers(scripted, renewer, start):
+    scripted.script(LOOKUP, hang, hang, fail(403, "permission denied"))
+    await renewer.log_in()
+    first, second, third = (start(renewer.check_token("first")) for _ in range(3))
+    await wait_until(lambda: len(scripted.sent_to(LOOKUP)) == 1)
+    first.cancel()
+    await wait_until(lambda: len(scripted.sent_to(LOOKUP)) == 2)
+    second.cancel()
+    assert await third is False
