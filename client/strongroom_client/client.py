@@ -13,10 +13,10 @@ from strongroom_client.backoff import REQUEST_BACKOFF
 from strongroom_client.clock import Clock
 from strongroom_client.environment import variable
 from strongroom_client.errors import (
+    ClientError,
     ContentInvalid,
     NotFound,
     OutcomeUnknown,
-    RequestFailed,
     RequestRejected,
     SettingsInvalid,
 )
@@ -202,7 +202,7 @@ class Client(Session):
         while True:
             try:
                 return await self.read(path)
-            except RequestFailed as error:
+            except ClientError as error:
                 log_error("read of a watched secret", error)
                 if isinstance(error, NotFound):
                     return None

@@ -119,12 +119,12 @@ async def test_a_watch_does_not_lose_a_change_whose_read_fails(scripted):
     scripted.script("sys/internal/ui/mounts/kv/a", KV2)
     scripted.script("sys/watch", change(1), change_after_the_first_read, hang)
     first, second = (respond(body={"data": {"data": {"n": number}}}) for number in (1, 2))
-    scripted.script("kv/data/a", first, fail(403), fail(503), second)
+    scripted.script("kv/data/a", first, fail(403), fail(503), respond(body=b"<html>"), second)
     clock = ManualClock()
     async with (
         Client(scripted.address, clock=clock, retries=0) as client,
         contextlib.aclosing(client.watch("kv/a")) as changes,
     ):
         assert await anext(changes) == {"n": 1}
-        change_read, *_ = await asyncio.gather(anext(changes), clock.skip(0.25), clock.skip(0.5))
+        change_read, *_ = await asyncio.gather(anext(changes), *map(clock.skip, (0.25, 0.5, 1)))
         assert change_read == {"n": 2}
