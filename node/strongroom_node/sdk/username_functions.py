@@ -5,6 +5,7 @@ Lengths are in bytes, as in Go and in the limits of external systems. A multibyt
 
 import base64
 import hashlib
+import itertools
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -131,17 +132,21 @@ def _slice(_given: Given, arguments: Sequence[Value]) -> str:
     raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
 
 
-def _bind(function: Function, given: Given) -> gotemplate.Function:
-    @shallow  # these functions limit the length of their results themselves
-    def call(*arguments: Value) -> Value:
-        return function(given, arguments)
+def bind_functions(given: Given, calls_max: int) -> dict[str, gotemplate.Function]:
+    """Return the functions for one evaluation, which may call them with arguments at most `calls_max` times."""
+    calls = itertools.count(1)
 
-    return call
+    def bind(function: Function) -> gotemplate.Function:
+        @shallow  # these functions limit the length of their results themselves
+        def call(*arguments: Value) -> Value:
+            # A call can take milliseconds, so a loop of them would block the event loop for seconds.
+            if arguments and next(calls) > calls_max:
+                raise TemplateInvalid(f"the username template calls more than {calls_max} functions")
+            return function(given, arguments)
 
+        return call
 
-def bind_functions(given: Given) -> dict[str, gotemplate.Function]:
-    """Return the functions for one evaluation."""
-    return {**_BUILTINS, **{name: _bind(function, given) for name, function in FUNCTIONS.items()}}
+    return {**_BUILTINS, **{name: bind(function) for name, function in FUNCTIONS.items()}}
 
 
 _BUILTINS: Final[dict[str, gotemplate.Function]] = {

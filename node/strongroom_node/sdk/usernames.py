@@ -22,7 +22,7 @@ __all__ = ["TemplateInvalid", "UsernameTemplate"]
 
 TEXT_CHARACTERS_MAX: Final = 4096
 STEPS_MAX: Final = 100
-"""Maximum actions, pipes and parentheses in one template. Real templates have fewer than 20."""
+"""Maximum actions, pipes and parentheses in one template, and calls in one evaluation. Real ones have under 20."""
 
 _EVALUATION_STEPS_MAX: Final = 20_000
 """Only a loop or recursion can reach this: without one, a template takes at most four steps for each character."""
@@ -51,7 +51,7 @@ class UsernameTemplate:
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
         """Render the username for these field values. Raises TemplateInvalid if a function rejects its arguments."""
         budget = Budget(_EVALUATION_STEPS_MAX, _OUTPUT_BYTES_MAX)
-        evaluator = Evaluator(self._tree, bind_functions(Given(now, random)), budget, MissingKey.ERROR)
+        evaluator = Evaluator(self._tree, bind_functions(Given(now, random), STEPS_MAX), budget, MissingKey.ERROR)
         try:
             return evaluator.render(StringMap(values)).encode().decode()
         except TemplateError as error:

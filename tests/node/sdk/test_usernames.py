@@ -76,6 +76,7 @@ def test_random_parts():
         ("{{ .Rolename }}", r"no field \.Rolename; it has \.DisplayName, \.RoleName, \.Type"),
         ("{{ range .Type }}{{ end }}", "range can't iterate"),
         ("{{ range 1000000 }}{{ end }}", "more than 20,000 steps"),
+        ('{{ range 101 }}{{ $t := timestamp "2006" }}{{ end }}', "more than 100 functions"),
         (
             "{{ if false }}{{ upper .Type }}{{ end }}",
             '1:17: function "upper" not defined; its functions are and, base64',
