@@ -216,9 +216,15 @@ def _build_access(record: _Record) -> Access:
         remote_address=request.remote_address,
         display_name=auth.display_name,
         entity_id=auth.entity_id,
-        role=auth.metadata.get("role_name") or auth.metadata.get("role", ""),
+        role=_get_login_role(auth),
         policies=auth.policies,
     )
+
+
+def _get_login_role(auth: _Auth) -> str:
+    """Return the role that an auth method recorded. Callers of the token store choose their metadata freely."""
+    is_from_token_store = auth.display_name.partition("-")[0] == "token"
+    return "" if is_from_token_store else auth.metadata.get("role_name") or auth.metadata.get("role", "")
 
 
 def _format_time(time: datetime) -> str:
