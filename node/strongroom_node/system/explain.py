@@ -207,6 +207,8 @@ def _build_response(stored: list[StoredPolicy], subject: _Subject, target: _Targ
         is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in _DENIABLE_PATHS
         if declaration.unauthenticated or not (is_denied or subject.rejection):
             explanation = Explanation(Reason.NO_POLICY_NEEDED)
+    if _lacks_kv_prefix(target):  # a rule for this path would only turn the 403 into a 404
+        explanation = replace(explanation, suggested_rule="")
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
     return {
@@ -217,6 +219,13 @@ def _build_response(stored: list[StoredPolicy], subject: _Subject, target: _Targ
     }
 
 
+def _lacks_kv_prefix(target: _Target) -> bool:
+    """Return whether the path names a KV v2 secret as the `kv` commands do, without `data/` or `metadata/`."""
+    if target.route is None or not is_versioned_mount(target.route.mount):
+        return False
+    return target.query.path[len(target.route.mount.path) :].partition("/")[0] not in (*VERSIONED_PREFIXES, "config")
+
+
 def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[str]:
     hints = []
     if len(set(decisions.values())) > 1:
@@ -225,7 +234,7 @@ def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[
         return hints
     query, mount = target.query, target.route.mount.path
     prefix, _, name = query.path[len(mount) :].partition("/")
-    if prefix not in (*VERSIONED_PREFIXES, "config"):
+    if _lacks_kv_prefix(target):
         prefix = "metadata" if query.operations[0] in LISTS else "data"
         hints.append(f"{mount} is KV version 2: the API path is {mount}{prefix}/{query.path[len(mount) :]}.")
     elif not any(decisions.values()) and is_allowed(acl, replace(query, path=mount + name), query.operations[-1]):

@@ -118,6 +118,8 @@ async def test_hints_name_the_usual_kv_mistakes(node):
     assert 'need "data/"' in (await explain(node, token, "read", "secret/data/team/db"))["hints"][0]
     assert "secret/data/team/db" in (await explain(node, token, "read", "secret/team/db"))["hints"][0]
     assert "No mount" in (await explain(node, "root", "read", "gone/x"))["hints"][0]
+    assert not (await explain(node, token, "read", "secret/other"))["suggested_rule"]
+    assert (await explain(node, token, "read", "secret/data/other"))["suggested_rule"]
 
 
 @pytest.mark.parametrize(
