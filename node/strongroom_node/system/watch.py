@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.envelope import envelope
-from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied
+from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.self_service import authorize_self_service
 from strongroom_node.watch.indexes import KEYS_MAX, IndexCache, compute_index, compute_listing_index
 from strongroom_node.watch.protocol import (
     PATH_LENGTH_MAX,
@@ -55,21 +55,14 @@ class _Caller(NamedTuple):
 
 
 async def watch(engine: "SystemEngine", request: Request) -> Response:
-    """Return a stream that waits for a change. Reject a token with limited uses, as each read would cost one."""
-    if request.auth is None:
-        raise PermissionDenied
-    if request.auth.num_uses:
-        raise BadRequest("a token with limited uses cannot watch")
+    """Return a stream that waits for a change."""
+    # This also compiles large policies, so that polling does not have to.
+    await authorize_self_service(engine.parts, request)
     seconds: float = request.get("wait")
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     leases, registry = request.get("leases") or {}, engine.core.parts.watchers
     previous = validate_indexes(request.get("paths") or {}, leases)
-    # Compile large policies now, so that polling does not have to.
-    acl = await engine.parts.rights.load_acl(request.auth, request.identity_policies)
-    if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
-        request.is_allowed = False
-        raise PolicyDenied
     caller = _Caller(request.token, request.remote_address)
     check = partial(_check, engine.parts, registry.indexes, caller, previous, frozenset(leases))
     encode = partial(_encode_response, request.id)
