@@ -91,12 +91,17 @@ class LeaseRenewer:
     async def _renew(self) -> bool:
         """Renew the lease, and return whether it was extended by its full TTL."""
         started_at, previous = self._clock.monotonic(), self.lifetime
-        body = {"lease_id": self._lease_id, "increment": int(previous.ttl_seconds)}
+        ttl_seconds, is_renewable = await self.send_renewal()
+        if ttl_seconds <= 0:
+            return False
+        self.lifetime = Lifetime(started_at, ttl_seconds, is_renewable)
+        return not previous.is_capped(self.lifetime)
+
+    async def send_renewal(self) -> tuple[float, bool]:
+        """Request one renewal, and return the new TTL and whether it is renewable. A subclass may renew differently."""
+        body = {"lease_id": self._lease_id, "increment": int(self.lifetime.ttl_seconds)}
         response = await self._session.request(
             "PUT", "sys/leases/renew", body, token=self._token, idempotent=True, retries=0
         )
         envelope = response.envelope()
-        if envelope is None or envelope.lease_duration <= 0:
-            return False
-        self.lifetime = Lifetime(started_at, envelope.lease_duration, envelope.renewable)
-        return not previous.is_capped(self.lifetime)
+        return (0, False) if envelope is None else (envelope.lease_duration, envelope.renewable)

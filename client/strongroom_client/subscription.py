@@ -95,6 +95,11 @@ class Subscription:
         """Whether the server is waiting for a change right now. A cache may serve the path only while this is true."""
         return self._entry.is_open
 
+    @property
+    def index(self) -> int | None:
+        """The latest index from the server, which is 0 for something that does not exist, or None."""
+        return self._entry.index
+
     async def wait(self) -> None:
         """Wait until the path should be read: at first, after a change, or when a poll is due."""
         while True:

@@ -47,7 +47,7 @@ class Application:
     def __init__(self, address: str, root_token: str, directory: Path, *, kv="secret", ca_cert="", **role: Any) -> None:
         self.address, self.directory, self.ca_cert = address, directory, ca_cert
         self.name = f"app{secrets.token_hex(4)}"
-        self.kv = kv
+        self.kv, self.root_token = kv, root_token
         self.root = SyncClient(Settings(address, ca_cert=ca_cert), root_token)
         self.role_path = f"auth/{self.name}/role/app"
         directory.mkdir(parents=True, exist_ok=True)
@@ -161,11 +161,11 @@ async def running_agent(config: Path, clock: Clock | None = None, **environ: str
 class AgentProcess:
     """`strongroom agent`, or the agent of another program, with its output in a file."""
 
-    def __init__(self, config: Path, *flags: str, binary: Path = BINARY, **environ: str) -> None:
+    def __init__(self, config: Path, *flags: str, binary: Path = BINARY, command="agent", **environ: str) -> None:
         self._output = config.with_suffix(".log")
         with self._output.open("wb") as output:
             self.process = subprocess.Popen(
-                [binary, "agent", f"-config={config}", *flags],
+                [binary, command, f"-config={config}", *flags],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
@@ -9,6 +10,7 @@ import structlog
 
 from strongroom_client.backoff import LOGIN_BACKOFF
 from strongroom_client.errors import ClientError
+from strongroom_client.response import ResponseEnvelope
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_node.agent.config.schema import AutoAuthConfig
@@ -39,6 +41,8 @@ class AutoAuth:
             exit_on_error=method.exit_on_err,
             on_error=self._handle_error,
         )
+        self.resume: Callable[[Session], Awaitable[ResponseEnvelope | None]] | None = None
+        """Returns a login of an earlier process that is still valid, to use instead of the first login."""
         self._logged_in = asyncio.Event()
         self._login_failed = asyncio.Event()
         self.has_logged_in = asyncio.Event()
@@ -54,6 +58,8 @@ class AutoAuth:
 
     async def run(self) -> None:
         """Keep a valid token until cancelled. Raises AgentFailed under `exit_on_err`."""
+        if self.resume is not None and (login := await self.resume(self.session)) is not None:
+            self.renewer.restore(login)
         files = list_credential_files(self._config.method, self.session.settings)
         async with asyncio.TaskGroup() as tasks:
             if files:

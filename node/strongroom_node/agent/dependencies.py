@@ -53,13 +53,13 @@ class _Entry:
 class DependencyStore:
     """Holds the values that templates need. A failure never removes a value; only a new value replaces it."""
 
-    def __init__(self, runtime: Runtime, session: Session, auth: AutoAuth) -> None:
+    def __init__(self, runtime: Runtime, session: Session, auth: AutoAuth, fetcher: Fetcher | None = None) -> None:
         self.values: dict[Dependency, DependencyValue] = {}
         self._runtime = runtime
         self._clock = runtime.clock
         self._session = session
         self._auth = auth
-        self._fetcher = Fetcher(runtime, session)
+        self._fetcher = fetcher or Fetcher(runtime, session)
         self._watcher = Watcher(session, enabled=runtime.config.template_config.watch, on_error=_log_retry)
         self._entries: dict[Dependency, _Entry] = {}
         self._has_new_entries = asyncio.Event()

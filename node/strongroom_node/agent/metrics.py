@@ -1,4 +1,4 @@
-"""The metrics of the agent and the proxy. `auth.*` and `authenticated` are Vault's; the others are ours."""
+"""The metrics of the agent and the proxy. `auth*`, `proxy.*` and `cache.*` are Vault's; the others are ours."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -15,6 +15,11 @@ COUNTERS: Final[Mapping[str, str]] = {
     "template.failure": "Failed attempts to evaluate or write a template.",
     "command.failure": "Template commands that failed or timed out.",
     "exec.restart": "Restarts of the child process after a secret changed.",
+    "proxy.success": "Proxied requests with a status below 400, including cache hits.",
+    "proxy.client_error": "Proxied requests to which the server responded with an error.",
+    "proxy.error": "Proxied requests that got no response from the server.",
+    "cache.hit": "Successful requests that were served from the cache.",
+    "cache.miss": "Successful requests that were forwarded to the server.",
 }
 GAUGES: Final[Mapping[str, str]] = {
     "authenticated": "1 while the agent has a valid token.",

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -25,6 +25,9 @@ from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.sinks import Sink
 from strongroom_node.agent.supervisor import Supervisor
 
+if TYPE_CHECKING:
+    from strongroom_node.agent.proxy.service import ProxyService
+
 _Part = Callable[[], Coroutine[None, None, None]]
 
 _log: Final = structlog.get_logger("agent")
@@ -34,13 +37,14 @@ class Agent:
     """An agent or proxy. It has no process-wide state; `run.py` adds signals, the log and the PID file."""
 
     def __init__(self, plan: AgentPlan, options: AgentOptions, clock: Clock) -> None:
-        """Create the parts. Nothing is sent or written yet. Raises AgentFailed."""
+        """Create the parts and bind the listeners. Nothing is sent yet. Raises AgentFailed."""
         config = plan.config
         self.runtime = Runtime(config, clock, AgentMetrics(config.program, config.telemetry.metrics_prefix))
         self.auth: AutoAuth | None = None
         self.supervisor: Supervisor | None = None
         self._options = options
         self._renderer: Renderer | None = None
+        self._proxy: ProxyService | None = None
         self._sessions: list[Session] = []
         self._parts: list[_Part] = []
         """Each runs as a task until the agent stops."""
@@ -49,10 +53,17 @@ class Agent:
         self._stopped = asyncio.Event()
         self._exit_code = 0
         try:
-            self._add_auto_auth(plan)
-            self._add_listeners(plan)
+            self._add_parts(plan)
         except SettingsInvalid as error:
             raise AgentFailed(str(error)) from None
+
+    def _add_parts(self, plan: AgentPlan) -> None:
+        self._add_auto_auth(plan)
+        self._add_proxy(plan)
+        if self.auth is not None and plan.config.program == "agent":
+            self._add_templates(plan, self.auth)
+        if self.auth is not None and plan.config.exit_after_auth and self.supervisor is None:
+            self._parts.append(self._exit_when_written)
 
     def _add_auto_auth(self, plan: AgentPlan) -> None:
         config = plan.config.auto_auth
@@ -63,16 +74,13 @@ class Agent:
         sinks = [Sink(self.runtime, sink, self.auth) for sink in config.sinks]
         self._parts += [self.auth.run, *(sink.run for sink in sinks)]
         self._milestones += [self.auth.has_logged_in, *(sink.written for sink in sinks)]
-        if plan.config.program == "agent":
-            self._add_templates(plan, self.auth)
-        if plan.config.exit_after_auth and self.supervisor is None:
-            self._parts.append(self._exit_when_written)
 
     def _add_templates(self, plan: AgentPlan, auth: AutoAuth) -> None:
         config, environ = plan.config, self._options.environ
         session = self._open_session(plan.settings, "templating", config.template_config.max_connections_per_host)
         session.tokens = auth.renewer
-        store = DependencyStore(self.runtime, session, auth)
+        cache = None if self._proxy is None else self._proxy.persistent_cache
+        store = DependencyStore(self.runtime, session, auth, None if cache is None else cache.create_fetcher(session))
         commands = CommandRunner(self.runtime, environ)
         if config.exec is not None:
             self.supervisor = Supervisor(self.runtime, config.exec, environ)
@@ -83,10 +91,15 @@ class Agent:
         self._parts += [store.run, self._renderer.run, commands.run]
         self._milestones += [self._renderer.complete, commands.idle]
 
-    def _add_listeners(self, plan: AgentPlan) -> None:
+    def _add_proxy(self, plan: AgentPlan) -> None:
         """Add the listeners, with the API proxy and the cache behind them."""
-        if plan.config.listeners:
-            raise AgentFailed("listener blocks are not supported in this version")
+        config = plan.config
+        if config.listeners or (config.cache is not None and config.cache.persist is not None):
+            from strongroom_node.agent.proxy import service  # noqa: PLC0415  -- most agents have no listener
+
+            session = self._open_session(plan.settings, "proxying")
+            self._proxy = service.ProxyService(self.runtime, session, self.auth, self.stop)
+            self._parts.append(self._proxy.run)
 
     def _open_session(self, settings: Settings, subsystem: str, connections_max: int = 0) -> Session:
         """Create a session without retries of its own: each part backs off by its own rules."""
@@ -109,6 +122,8 @@ class Agent:
         except BaseExceptionGroup as errors:
             raise _find_first(errors) from None
         finally:
+            if self._proxy is not None:
+                self._proxy.close()
             for session in self._sessions:
                 await session.close()
         return self._exit_code
@@ -138,6 +153,8 @@ class Agent:
                 session.transport.reload_tls()
             except SettingsInvalid as error:
                 _log.error("cannot reload the certificates", error=str(error))
+        if self._proxy is not None:
+            self._proxy.reload_tls()
         _log.info("configuration reloaded")
         return plan
 

@@ -236,7 +236,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "plugin": _PLUGIN,
     "policy": _POLICY,
     "print": _PRINT,
-    "proxy": _make_leaf("absent:PROXY", "Not part of this version"),
+    "proxy": _make_leaf("agent:PROXY", "Start an API proxy with a cache"),
     "secrets": _SECRETS,
     "ssh": _make_leaf("ssh:SSH", "Opens an SSH session"),
     "token": _TOKEN,

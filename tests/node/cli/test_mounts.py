@@ -202,12 +202,6 @@ def test_namespaces(strongroom, vault: FakeVault) -> None:
     assert "path    a/" in strongroom("namespace", "create", "a").out
 
 
-def test_the_proxy_is_absent(strongroom) -> None:
-    outcome = strongroom("proxy", "-config=x.hcl")
-    assert outcome.code == 1
-    assert "is not part of this version" in outcome.err
-
-
 def test_version_history(strongroom, vault: FakeVault) -> None:
     info = {"1.15.2": {"timestamp_installed": "t", "build_date": "b"}}
     vault.answer("GET", "sys/version-history?list=true", {"data": {"keys": ["1.15.2"], "key_info": info}})

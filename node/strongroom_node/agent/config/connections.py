@@ -20,6 +20,11 @@ from strongroom_node.hcl import Block, HCLError
 _RETRY: Final = {"num_retries": ("num_retries", values.read_integer)}
 _API: Final = {"enable_quit": ("enable_quit", values.read_boolean)}
 _API_BLOCKS: Final = ("agent_api", "proxy_api")
+_SERVER_LISTENER_SETTINGS: Final = (
+    *("chroot_namespace", "cluster_address", "cors_", "disable_", "inflight_", "max_request_duration"),
+    *("max_request_json_", "profiling", "proxy_protocol_", "redact_", "telemetry", "tls_acme_", "x_forwarded_for_"),
+)
+"""Prefixes of the listener settings that the agent and the proxy do not use."""
 _CHOICES: Final = {
     "enforce_consistency": ("never", "always"),
     "when_inconsistent": ("fail", "retry", "forward"),
@@ -44,6 +49,9 @@ def decode_agent_listener(block: Block, report: NoticeCollector) -> AgentListene
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), report)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is only for a server's listener; use tls_cert_file")
+    for item in block.body.items:
+        if item.name.lower().startswith(_SERVER_LISTENER_SETTINGS):
+            report.warn(f"{item.name} has an effect only in a server's listener", item.position)
     return AgentListener(config, **fields)
 
 

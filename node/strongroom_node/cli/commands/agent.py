@@ -1,4 +1,4 @@
-"""`agent`: parse the flags and pass them to the `agent` package."""
+"""`agent` and `proxy`: parse the flags and pass them to the `agent` package."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal
@@ -89,5 +89,16 @@ environment of a child process. It accepts the configuration of Vault Agent.
 
 To generate a configuration from existing secrets, see "vault agent generate-config -h".""",
     partial(run_program, program="agent"),
+    flags=FLAGS,
+)
+
+PROXY: Final = Command(
+    "[options]",
+    """Starts an API proxy. It forwards requests to the server, and can add a token of its own and
+cache logins and secrets. It accepts the configuration of Vault Proxy.
+
+    $ vault proxy -config=/etc/vault/proxy.hcl
+    $ vault proxy -config=/etc/vault/proxy.hcl -check""",
+    partial(run_program, program="proxy"),
     flags=FLAGS,
 )

@@ -1,0 +1,74 @@
+"""The `cache` block: puts the lease cache and the static secret cache in front of the server."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from strongroom_client.errors import ConnectionFailed
+from strongroom_client.response import Response
+from strongroom_node.agent.proxy.eviction import Eviction, find_revocation
+from strongroom_node.agent.proxy.lease_cache import LeaseCache
+from strongroom_node.agent.proxy.messages import ProxyRequest, set_headers
+from strongroom_node.agent.proxy.static_cache import StaticSecretCache
+
+Send = Callable[[ProxyRequest], Awaitable[Response]]
+
+
+class ResponseCache:
+    """Both caches, either of which may be disabled."""
+
+    def __init__(self, leases: LeaseCache | None, static_secrets: StaticSecretCache | None) -> None:
+        self._leases, self._static_secrets = leases, static_secrets
+        self._in_flight: dict[str, asyncio.Event] = {}
+
+    async def send(self, request: ProxyRequest, send: Send) -> Response:
+        """Return a cached response, or else the result of `send`.
+
+        A request waits for an identical one in flight, and shares its response only if that was cached. Two requests
+        for a random value or a signature therefore still get one each.
+        """
+        key = request.compute_key()
+        if (finished := self._in_flight.get(key)) is not None:
+            await finished.wait()
+            return self._look_up(key, request) or await self._fetch(key, request, send)
+        if (response := self._look_up(key, request)) is not None:
+            return response
+        self._in_flight[key] = asyncio.Event()
+        try:
+            return await self._fetch(key, request, send)
+        finally:
+            self._in_flight.pop(key).set()
+
+    def evict(self, eviction: Eviction) -> None:
+        """Evict the selected entries from both caches."""
+        if self._leases is not None:
+            self._leases.evict(eviction)
+        if self._static_secrets is not None:
+            self._static_secrets.evict(eviction)
+
+    def _look_up(self, key: str, request: ProxyRequest) -> Response | None:
+        response = None if self._leases is None else self._leases.look_up(key)
+        return response or (None if self._static_secrets is None else self._static_secrets.look_up(request))
+
+    async def _fetch(self, key: str, request: ProxyRequest, send: Send) -> Response:
+        async def forward() -> Response:
+            try:
+                response = await send(request)
+            except ConnectionFailed as error:
+                if error.was_sent:
+                    self._invalidate(request)
+                raise
+            if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
+                self._invalidate(request)
+            # A hit in another proxy behind this one is a miss here.
+            return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
+
+        async def read_through() -> Response:
+            return await (forward() if self._static_secrets is None else self._static_secrets.fetch(request, forward))
+
+        return await (read_through() if self._leases is None else self._leases.fetch(key, request, read_through))
+
+    def _invalidate(self, request: ProxyRequest) -> None:
+        if (revocation := find_revocation(request)) is not None:
+            self.evict(revocation)
+        if self._static_secrets is not None and not request.is_read:
+            self._static_secrets.invalidate_after_write(request)

@@ -1,0 +1,73 @@
+"""Which cache entries a revocation or a `cache-clear` request evicts. No I/O."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, Literal
+
+from strongroom_node.agent.proxy.messages import ProxyRequest
+
+EvictionKind = Literal["all", "request_path", "lease", "lease_prefix", "token", "token_accessor"]
+
+_CLEAR_TYPES: Final[tuple[EvictionKind, ...]] = ("all", "request_path", "lease", "token", "token_accessor")
+
+# The paths are searched rather than matched, because a namespace may precede them.
+_TOKEN_REVOCATION: Final = re.compile(r"/auth/token/revoke(-self|-accessor|-orphan)?(?:/(.+))?$")
+_LEASE_REVOCATION: Final = re.compile(r"/sys/(?:leases/)?revoke(-prefix|-force)?(?:/(.+))?$")
+_UNMOUNT: Final = re.compile(r"/sys/(?:mounts/|(?=auth/))(.+)$")
+_REMOUNT: Final = re.compile(r"/sys/remount$")
+_OWNER_REVOCATION: Final = re.compile(r"/sys/leases/revoke-owner/")
+
+
+@dataclass(frozen=True, slots=True)
+class Eviction:
+    """A selection of cache entries. Evicting a token also evicts its leases and child tokens."""
+
+    kind: EvictionKind
+    value: str = field(default="", repr=False)
+    namespace: str = ""
+    """Only for `request_path`."""
+    keeps_children: bool = False
+    """Whether the child tokens of a token stay valid, as after `revoke-orphan`."""
+
+
+def parse_cache_clear(body: Mapping[str, Any]) -> Eviction:
+    """Parse the body of a `cache-clear` request. Raises ValueError."""
+    kind = next((name for name in _CLEAR_TYPES if name == body.get("type")), None)
+    if kind is None:
+        raise ValueError(f'the body must be a JSON object whose "type" is one of {", ".join(_CLEAR_TYPES)}')
+    value, namespace = _get_string(body, "value"), _get_string(body, "namespace").strip("/")
+    if not value and kind != "all":
+        raise ValueError(f'type "{kind}" needs a "value"')
+    return Eviction(kind, value, "" if namespace == "root" else namespace)
+
+
+def find_revocation(request: ProxyRequest) -> Eviction | None:
+    """Return what a request revokes if it succeeds, or None."""
+    path = request.path
+    if request.is_read:
+        return None
+    if match := _TOKEN_REVOCATION.search(path):
+        return _parse_token_revocation(request, match[1] or "", match[2] or "")
+    if match := _LEASE_REVOCATION.search(path):
+        lease_id = _get_string(request.parse_body(), "lease_id") or match[2] or ""
+        return Eviction("lease_prefix", match[2] or "") if match[1] else Eviction("lease", lease_id)
+    if request.method == "DELETE" and (match := _UNMOUNT.search(path)):
+        return Eviction("lease_prefix", match[1])
+    if _REMOUNT.search(path):
+        return Eviction("lease_prefix", _get_string(request.parse_body(), "from").strip("/"))
+    return Eviction("all") if _OWNER_REVOCATION.search(path) else None
+
+
+def _parse_token_revocation(request: ProxyRequest, variant: str, path_value: str) -> Eviction:
+    if variant == "-self":
+        return Eviction("token", request.token)
+    if variant == "-accessor":
+        return Eviction("token_accessor", _get_string(request.parse_body(), "accessor") or path_value)
+    token = _get_string(request.parse_body(), "token") or path_value
+    return Eviction("token", token, keeps_children=variant == "-orphan")
+
+
+def _get_string(body: Mapping[str, Any], name: str) -> str:
+    value = body.get(name)
+    return value if isinstance(value, str) else ""

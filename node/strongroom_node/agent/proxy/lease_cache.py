@@ -1,0 +1,173 @@
+"""The cache of logins and leased secrets, each of which is renewed for as long as the server allows."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import structlog
+
+from strongroom_client.lease_renewer import LeaseRenewer
+from strongroom_client.lifetime import Lifetime
+from strongroom_client.response import Response
+from strongroom_client.session import Session
+from strongroom_node.agent.proxy.eviction import Eviction
+from strongroom_node.agent.proxy.jobs import JobGroup
+from strongroom_node.agent.proxy.lease_record import LeaseRecord, build_record
+from strongroom_node.agent.proxy.messages import NAMESPACE_HEADER, ProxyRequest, build_response, mark_hit
+from strongroom_node.agent.proxy.watchers import TokenWatchers, log_retry
+
+ENTRIES_MAX: Final = 4096
+BYTES_MAX: Final = 16 << 20
+"""Both keep a full cache within a sidecar's 128 MiB. Further responses are forwarded, but not cached or renewed."""
+
+_log: Final = structlog.get_logger("agent.cache")
+
+
+class _RecordRenewer(LeaseRenewer):
+    """Renews a record's token or lease in the client's namespace, and keeps the record's expiry current."""
+
+    def __init__(self, session: Session, record: LeaseRecord, on_renewal: Callable[[], None]) -> None:
+        super().__init__(session, "", record.ttl_seconds, is_renewable=True, on_error=log_retry)
+        age_seconds = max(session.clock.time() - record.renewed_at, 0)
+        self.lifetime = Lifetime(session.clock.monotonic() - age_seconds, record.ttl_seconds, is_renewable=True)
+        self._record, self._on_renewal = record, on_renewal
+
+    async def send_renewal(self) -> tuple[float, bool]:
+        record, started_at = self._record, self._clock.time()
+        path, body = "auth/token/renew-self", {}
+        if record.lease_id:
+            path, body = "sys/leases/renew", {"lease_id": record.lease_id, "increment": int(record.ttl_seconds)}
+        headers = {NAMESPACE_HEADER: record.namespace}
+        response = await self._session.request(
+            "PUT", path, body, token=record.token or record.owner, headers=headers, idempotent=True, retries=0
+        )
+        result = response.json()
+        lease = result if record.lease_id else result.get("auth")
+        if not isinstance(lease, dict) or not isinstance(ttl := lease.get("lease_duration"), int):
+            return 0, False
+        record.renewed_at, record.ttl_seconds = started_at, ttl
+        self._on_renewal()
+        return ttl, lease.get("renewable") is True
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    record: LeaseRecord
+    renewer: LeaseRenewer
+    cleanup: ExitStack = field(default_factory=ExitStack)
+
+
+class LeaseCache:
+    """Caches orphan tokens, and the leases and child tokens of cached tokens and of the auto-auth token."""
+
+    def __init__(self, session: Session, jobs: JobGroup, watchers: TokenWatchers) -> None:
+        self.changed = asyncio.Event()
+        """Set after a record was added, renewed or evicted."""
+        self._session, self._clock, self._jobs, self._watchers = session, session.clock, jobs, watchers
+        self._entries: dict[str, _Entry] = {}
+        self._tokens: set[str] = set()
+        self._auto_auth_token = ""
+        self._bytes = 0
+        self._is_full = False
+        self._evictions_in_flight: dict[object, list[Eviction]] = {}
+        """For each request in flight, the evictions since it was sent."""
+
+    def list_records(self) -> list[LeaseRecord]:
+        """Return the records, with each token before its leases and children."""
+        return [entry.record for entry in self._entries.values()]
+
+    def restore(self, records: Iterable[LeaseRecord]) -> None:
+        """Add the records of an earlier process, except those that have expired."""
+        for record in records:
+            if record.renewed_at + record.ttl_seconds > self._clock.time():
+                self._add(record)
+
+    def set_auto_auth_token(self, token: str) -> None:
+        """Cache the leases of this token from now on. Those of the previous token expire with it, and are evicted."""
+        previous, self._auto_auth_token = self._auto_auth_token, token
+        if previous not in ("", token):
+            self.evict(Eviction("token", previous))
+
+    def look_up(self, key: str) -> Response | None:
+        """Return the cached response for a request's key, or None."""
+        if (entry := self._entries.get(key)) is None:
+            return None
+        record = entry.record
+        if self._clock.monotonic() >= entry.renewer.lifetime.expires_at:
+            self._remove([record])
+            return None
+        return mark_hit(build_response(200, record.headers, record.body), self._clock.time() - record.cached_at)
+
+    async def fetch(self, key: str, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
+        """Forward a request, and cache the response if it issues a renewable token or lease."""
+        handle, started_at = object(), self._clock.time()
+        evictions = self._evictions_in_flight[handle] = []
+        try:
+            response = await forward()
+        finally:
+            del self._evictions_in_flight[handle]
+        if response.status == 403 and request.token in self._tokens:
+            # Otherwise the client's next login would return the revoked token again.
+            await self._watchers.check_token(request.token, request.namespace)
+        record = build_record(key, request, response, started_at)
+        if record is not None and not any(
+            record.matches(each) or each.value == record.owner != "" for each in evictions
+        ):
+            self._add(record)
+        return response
+
+    def evict(self, eviction: Eviction) -> None:
+        """Evict the selected records and stop renewing them. Nothing is revoked."""
+        for evictions in self._evictions_in_flight.values():
+            evictions.append(eviction)
+        records = [record for record in self.list_records() if record.matches(eviction)]
+        if eviction.kind == "token" and eviction.value:
+            for record in self.list_records():
+                if record.owner == eviction.value and record.token and eviction.keeps_children:
+                    record.owner = ""
+                elif record.owner == eviction.value:
+                    records.append(record)
+        self._remove(records)
+
+    def _add(self, record: LeaseRecord) -> None:
+        is_managed = record.owner in ("", self._auto_auth_token) or record.owner in self._tokens
+        if not is_managed or record.key in self._entries or not self._has_room(record):
+            return
+        entry = self._entries[record.key] = _Entry(record, _RecordRenewer(self._session, record, self.changed.set))
+        self._bytes += len(record.body)
+        entry.cleanup.callback(self._jobs.start(partial(self._renew, entry)))
+        if record.token:
+            self._tokens.add(record.token)
+        elif record.namespace == self._session.settings.namespace.strip("/"):
+            watcher = entry.cleanup.enter_context(self._watchers.acquire(record.owner))
+            subscription = watcher.watch_lease(record.lease_id, on_change=partial(self._remove, [record]))
+            entry.cleanup.enter_context(subscription)
+        self.changed.set()
+
+    def _has_room(self, record: LeaseRecord) -> bool:
+        was_full = self._is_full
+        self._is_full = len(self._entries) >= ENTRIES_MAX or self._bytes + len(record.body) > BYTES_MAX
+        if self._is_full and not was_full:
+            _log.warning("the cache is full; new tokens and leases are not renewed", entries=len(self._entries))
+        return not self._is_full
+
+    async def _renew(self, entry: _Entry) -> None:
+        reason = await entry.renewer.run()
+        _log.debug("evicting a cache entry", path=entry.record.path, reason=reason.value)
+        self._remove([entry.record])
+
+    def _remove(self, records: list[LeaseRecord]) -> None:
+        """Remove records, with all the leases and descendants of their tokens."""
+        while records:
+            tokens = {record.token for record in records} - {""}
+            for record in records:
+                if (entry := self._entries.get(record.key)) is not None and entry.record is record:
+                    del self._entries[record.key]
+                    self._bytes -= len(record.body)
+                    self._tokens.discard(record.token)
+                    entry.cleanup.close()
+            records = [record for record in self.list_records() if record.owner in tokens] if tokens else []
+        self.changed.set()

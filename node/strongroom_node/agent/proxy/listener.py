@@ -1,0 +1,125 @@
+"""A TCP or Unix listener of the agent or proxy: its sockets, TLS and connection limit."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from strongroom_node.agent.errors import AgentFailed, describe_error
+from strongroom_node.agent.proxy.connection import ClientConnection, Handler
+from strongroom_node.config.listener import ListenerConfig
+from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp
+from strongroom_node.http.settings import ListenerSettings, TLSSettings
+from strongroom_node.telemetry.log_format import format_exception
+
+CONNECTIONS_MAX: Final = 384
+"""Each may need a second descriptor for the server, and both must fit the common limit of 1,024 open files."""
+
+HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
+
+_log: Final = structlog.get_logger("agent.listener")
+
+
+class Listener:
+    """A bound listener. `cleanup` closes its sockets and removes its socket file."""
+
+    def __init__(self, config: ListenerConfig, handle: Handler, cleanup: ExitStack) -> None:
+        """Load the certificates and bind the address. Raises AgentFailed."""
+        self._config, self._handle = config, handle
+        self._connections: set[asyncio.Task[None]] = set()
+        self._is_full = False
+        self._tls: ssl.SSLContext | None = None
+        with self._translate_errors():
+            if not config.tls_disable and (config.type == "tcp" or config.tls_cert_file):
+                from strongroom_node.http.server.tls import create_tls_context  # noqa: PLC0415  -- loads cryptography
+
+                self._tls = create_tls_context(_build_tls_settings(config))
+            self._sockets = _bind(config, cleanup)
+
+    async def run(self) -> None:
+        """Serve connections until cancelled."""
+        timeout = None if self._tls is None else HANDSHAKE_TIMEOUT_SECONDS
+        async with asyncio.TaskGroup() as tasks:
+            with ExitStack() as servers:
+                for bound in self._sockets:
+                    start = asyncio.start_server if self._config.type == "tcp" else asyncio.start_unix_server
+                    accept = partial(self._accept, tasks)
+                    server = await start(
+                        accept, sock=bound, backlog=BACKLOG, ssl=self._tls, ssl_handshake_timeout=timeout
+                    )
+                    servers.callback(server.close)
+                _log.info("listening", type=self._config.type, address=self._config.address, tls=self._tls is not None)
+                await asyncio.Event().wait()
+
+    def reload_tls(self) -> None:
+        """Read the certificate files again. Raises AgentFailed and keeps the previous certificates."""
+        if self._tls is not None:
+            from strongroom_node.http.server.tls import load_certificates  # noqa: PLC0415
+
+            with self._translate_errors():
+                load_certificates(self._tls, _build_tls_settings(self._config))
+
+    def _accept(self, tasks: asyncio.TaskGroup, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        was_full, self._is_full = self._is_full, len(self._connections) >= CONNECTIONS_MAX
+        if self._is_full:
+            if not was_full:
+                _log.warning("rejecting connections", address=self._config.address, limit=CONNECTIONS_MAX)
+            writer.transport.abort()
+            return
+        coroutine = self._serve(ClientConnection(reader, writer, self._config, self._handle))
+        try:
+            task = tasks.create_task(coroutine)
+        except RuntimeError:  # a handshake finished during shutdown
+            coroutine.close()
+            writer.transport.abort()
+            return
+        self._connections.add(task)
+        task.add_done_callback(self._connections.discard)
+        task.add_done_callback(lambda _: writer.transport.abort())
+
+    async def _serve(self, connection: ClientConnection) -> None:
+        try:
+            await connection.serve()
+        except Exception as error:  # noqa: BLE001  -- one request must not stop the agent
+            _log.error("closing a connection after an internal error", trace=format_exception(error))
+
+    @contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, ValueError) as error:
+            raise AgentFailed(f"listener {self._config.address}: {describe_error(error)}") from None
+
+
+def _bind(config: ListenerConfig, cleanup: ExitStack) -> list[socket.socket]:
+    if config.type == "tcp":
+        return [cleanup.enter_context(bound) for bound in bind_tcp(config.host, config.port)]
+    settings = ListenerSettings(
+        socket_mode=config.socket_mode or None, socket_user=config.socket_user, socket_group=config.socket_group
+    )
+    unix = UnixSocket(Path(config.address), settings)
+    cleanup.callback(unix.remove)
+    cleanup.enter_context(unix.socket).listen(BACKLOG)
+    return [unix.socket]
+
+
+def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
+    """Build the TLS settings. An optional client certificate is not requested, because it cannot be forwarded."""
+    if not config.tls_cert_file or not config.tls_key_file:
+        raise ValueError("TLS needs tls_cert_file and tls_key_file")
+    return TLSSettings(
+        certificate=Path(config.tls_cert_file),
+        key=Path(config.tls_key_file),
+        version_min=config.tls_min_version,
+        version_max=config.tls_max_version,
+        cipher_suites=config.tls_cipher_suites,
+        client_ca=Path(config.tls_client_ca_file) if config.tls_client_ca_file else None,
+        requires_client_certificate=config.tls_require_and_verify_client_cert,
+        asks_client_certificate=False,
+    )

@@ -1,0 +1,49 @@
+"""Keeps the auto-auth token out of the responses to clients. No I/O."""
+
+import re
+from collections.abc import Collection
+from typing import Final
+
+from strongroom_client.errors import ClientError
+from strongroom_client.request import encode_json
+from strongroom_client.response import Response
+from strongroom_node.agent.proxy.messages import ProxyRequest, build_response
+
+_TOKEN_CHARACTERS_MIN: Final = 16
+"""A shorter token, such as a dev server's `root`, would also match ordinary text. Only its fields are removed."""
+
+_PLACEHOLDER: Final = "redacted"
+_TOKEN_ECHO: Final = re.compile(r"/auth/token/(lookup|renew)(-self|-accessor)?(/|$)", re.IGNORECASE)
+
+
+def echoes_token(request: ProxyRequest) -> bool:
+    """Return whether the response to a request may describe the token that sent it."""
+    return _TOKEN_ECHO.search(request.path) is not None
+
+
+def redact_tokens(request: ProxyRequest, response: Response, tokens: Collection[str]) -> Response:
+    """Remove tokens from a response: the fields that Vault's proxy removes, then any other occurrence."""
+    body, pairs = response.body, response.header_pairs
+    if echoes_token(request):
+        body = _remove_fields(response, tokens, is_self=request.path.endswith("-self") and request.token in tokens)
+    for token in tokens:
+        if len(token) >= _TOKEN_CHARACTERS_MIN:
+            body = body.replace(token.encode(), _PLACEHOLDER.encode())
+            pairs = tuple((name, value.replace(token, _PLACEHOLDER)) for name, value in pairs)
+    return build_response(response.status, pairs, body)
+
+
+def _remove_fields(response: Response, tokens: Collection[str], *, is_self: bool) -> bytes:
+    """Remove the ID and the accessor. Vault may return the caller's own token in another encoding."""
+    try:
+        body = response.json()
+        data, auth = body.get("data"), body.get("auth")
+        if isinstance(data, dict) and (is_self or str(data.get("id")) in tokens):
+            body["data"] = {name: value for name, value in data.items() if name not in ("id", "accessor")}
+        elif isinstance(auth, dict) and (is_self or str(auth.get("client_token")) in tokens):
+            body["auth"] = auth | {"client_token": "", "accessor": ""}
+        else:
+            return response.body
+        return encode_json(body)
+    except ClientError:
+        return response.body

@@ -1,0 +1,169 @@
+"""The cache of KV secrets. The server vouches for each entry through a watch with the token that read it."""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import unquote
+
+from strongroom_client.errors import ResponseInvalid
+from strongroom_client.response import Response
+from strongroom_client.session import Session
+from strongroom_client.subscription import Subscription
+from strongroom_node.agent.proxy.eviction import Eviction
+from strongroom_node.agent.proxy.messages import ProxyRequest, mark_hit
+from strongroom_node.agent.proxy.watchers import TokenWatchers
+
+ENTRIES_MAX: Final = 1024
+"""With one token, this takes 4 of the 16 watches that the server allows it."""
+
+BYTES_MAX: Final = 16 << 20
+INDEX_WAIT_SECONDS: Final = 2.0
+"""How long the first read of a secret waits for the watch, before it returns without caching."""
+
+_CLIENT_HEADERS: Final = frozenset({"accept", "accept-encoding", "content-type", "user-agent", "x-vault-request"})
+"""Left out of the key, so that different programs with the same token share an entry."""
+
+_BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
+"""A batch token expires without a write, so the server would not end its watch in time."""
+
+_ACCESS_CHANGE: Final = re.compile(
+    r"/(sys/(polic|mounts|auth|remount|seal|storage|(leases/)?revoke)|identity/(entity|group)|auth/token/revoke)"
+)
+"""Writes that can change any token's access to any secret."""
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class _Entry:
+    """One token's watch on one secret, and the response that it vouches for."""
+
+    subscription: Subscription = field(init=False)
+    cleanup: ExitStack = field(default_factory=ExitStack)
+    notified: asyncio.Event = field(default_factory=asyncio.Event)
+    generation: int = 0
+    """Counts invalidations. A response is cached only if none happened while it was in flight."""
+    response: Response | None = None
+    key: str = ""
+    fetched_at: float = 0.0
+
+    def invalidate(self) -> None:
+        self.response = None
+        self.generation += 1
+
+    def handle_change(self) -> None:
+        self.invalidate()
+        self.notified.set()
+
+
+class StaticSecretCache:
+    """Entries by token and path. `age_seconds_max` bounds the effect of a permission that expires without a write."""
+
+    def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
+        self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
+        self._namespace = session.settings.namespace.strip("/")
+        self._entries: dict[tuple[str, str], _Entry] = {}
+        """Least recently used first."""
+
+    def look_up(self, request: ProxyRequest) -> Response | None:
+        """Return the response that this token got before, if the server is watching the secret for it right now."""
+        name = (request.token, request.api_path)
+        entry = self._entries.get(name)
+        if entry is None or entry.response is None or entry.key != request.compute_key(_CLIENT_HEADERS):
+            return None
+        age_seconds = self._clock.monotonic() - entry.fetched_at
+        if not entry.subscription.is_open or age_seconds >= self._age_seconds_max:
+            return None
+        self._entries[name] = self._entries.pop(name)
+        return mark_hit(entry.response, age_seconds)
+
+    async def fetch(self, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
+        """Forward a request, and cache the response if it is a KV secret whose index was known before the read."""
+        if not self._is_candidate(request):
+            return await forward()
+        name = (request.token, request.api_path)
+        if (entry := self._entries.get(name)) is None:
+            # Only a response shows that the path is a KV secret, so the first read is repeated once it is watched.
+            response = await forward()
+            if not _is_static_secret(response):
+                return response
+            entry = self._entries.get(name) or self._watch(name)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(INDEX_WAIT_SECONDS):
+                    await entry.notified.wait()
+            if not entry.subscription.index:
+                return response
+        # Index 0 means "absent". It could hide a secret that is created, read and deleted between two comparisons.
+        is_watched, generation, started_at = bool(entry.subscription.index), entry.generation, self._clock.monotonic()
+        response = await forward()
+        entry.fetched_at, entry.response = started_at, None
+        if is_watched and entry.generation == generation and _is_static_secret(response):
+            entry.response, entry.key = response, request.compute_key(_CLIENT_HEADERS)
+            self._enforce_limits()
+        return response
+
+    def invalidate_after_write(self, request: ProxyRequest) -> None:
+        """Drop what a write may have changed, so that a client reads its own writes before the watch reports them."""
+        affects_all = _ACCESS_CHANGE.search(request.path) is not None
+        mount = request.api_path.partition("/")[0]
+        for (_, path), entry in self._entries.items():
+            if affects_all or path.partition("/")[0] == mount:
+                entry.invalidate()
+
+    def evict(self, eviction: Eviction) -> None:
+        """Evict the selected entries, and close their watches."""
+        for token, path in list(self._entries):
+            is_path_selected = eviction.namespace == self._namespace and f"/v1/{path}".startswith(eviction.value)
+            if {"all": True, "request_path": is_path_selected, "token": token == eviction.value}.get(eviction.kind):
+                self._remove((token, path))
+
+    def evict_unused(self) -> None:
+        """Close the watches of secrets that have not been read again since their response became too old."""
+        oldest = self._clock.monotonic() - 2 * self._age_seconds_max
+        for name in [name for name, entry in self._entries.items() if entry.fetched_at < oldest]:
+            self._remove(name)
+
+    def _is_candidate(self, request: ProxyRequest) -> bool:
+        """Exclude listings and versions (a query or a trailing slash), and whatever the watch would not cover."""
+        return (
+            request.method == "GET"
+            and request.path.startswith("/v1/")
+            and not (request.query or request.body or request.is_wrapped)
+            and unquote(request.target.removesuffix("?")) == request.path
+            and request.namespace == self._namespace
+            and bool(request.token)
+            and not request.token.startswith(_BATCH_TOKEN_PREFIXES)
+        )
+
+    def _watch(self, name: tuple[str, str]) -> _Entry:
+        token, path = name
+        entry = self._entries[name] = _Entry(fetched_at=self._clock.monotonic())
+        watcher = entry.cleanup.enter_context(self._watchers.acquire(token))
+        entry.subscription = entry.cleanup.enter_context(watcher.watch_path(path, on_change=entry.handle_change))
+        self._enforce_limits()
+        return entry
+
+    def _enforce_limits(self) -> None:
+        size = sum(len(entry.response.body) for entry in self._entries.values() if entry.response is not None)
+        while len(self._entries) > ENTRIES_MAX or size > BYTES_MAX:
+            name, entry = next(iter(self._entries.items()))
+            size -= 0 if entry.response is None else len(entry.response.body)
+            self._remove(name)
+
+    def _remove(self, name: tuple[str, str]) -> None:
+        entry = self._entries.pop(name)
+        entry.handle_change()
+        entry.cleanup.close()
+
+
+def _is_static_secret(response: Response) -> bool:
+    """Return whether a response is from a KV engine, and changes only with a write."""
+    try:
+        envelope = response.envelope() if response.status == 200 else None
+    except ResponseInvalid:
+        return False
+    if envelope is None or envelope.mount_type not in ("kv", "generic") or envelope.lease_id or envelope.wrap_info:
+        return False
+    metadata = (envelope.data or {}).get("metadata")
+    return not (isinstance(metadata, dict) and metadata.get("deletion_time"))  # set by `delete_version_after`

@@ -1,0 +1,26 @@
+"""`strongroom proxy` behaves like `bao proxy`, in front of our server and OpenBao's."""
+
+import pytest
+from support.agents import Application
+from support.proxies import EXPECTED_RESULTS, is_hit, run_scenario, running_proxy
+from support.server import BINARY, running_dev
+
+pytestmark = pytest.mark.integration
+
+BAO = BINARY.with_name("bao")
+
+
+@pytest.mark.parametrize("binary", [BINARY, BAO], ids=["strongroom", "bao"])
+async def test_the_scenario_against_our_server(app, rabbit, binary):
+    assert await run_scenario(app, rabbit, binary) == EXPECTED_RESULTS
+
+
+async def test_against_openbao_static_secrets_are_not_cached(rabbit, tmp_path):
+    with running_dev(binary=BAO) as server:
+        app = Application(server.address, server.token, tmp_path)
+        assert await run_scenario(app, rabbit, BINARY) == EXPECTED_RESULTS
+        async with running_proxy(app, "cache { cache_static_secrets = true }") as proxy:
+            for value in "123":
+                app.put("a", value)
+                response = await proxy.get(f"secret/data/{app.name}/a", server.token)
+                assert (response.data()["data"], is_hit(response)) == ({"value": value}, False)

@@ -1,0 +1,162 @@
+"""Listeners: transports, limits, and the agent's own endpoints."""
+
+import asyncio
+import socket
+import stat
+
+import pytest
+import trustme
+from support.agents import running_agent
+from support.client_clock import wait_until
+from support.loopback import LoopbackServer
+from support.proxies import ProxyClient, build_listener, running_proxy
+from support.scripted_http import respond
+from support.server import free_port
+
+from strongroom_client.errors import ConnectionFailed
+from strongroom_node.agent.config.load import load_config
+from strongroom_node.agent.errors import AgentFailed
+from strongroom_node.agent.proxy import listener
+
+pytestmark = pytest.mark.integration
+
+
+async def connect(proxy):
+    return await asyncio.open_connection("127.0.0.1", int(proxy.address.rpartition(":")[2]))
+
+
+async def exchange(proxy, request):
+    reader, writer = await connect(proxy)
+    try:
+        writer.write(request)
+        return await reader.read()
+    finally:
+        writer.close()
+
+
+async def test_a_unix_socket_has_its_mode_and_is_removed(app, tmp_path_factory):
+    path = tmp_path_factory.mktemp("s") / "s"
+    async with running_agent(app.configure(f'listener "unix" {{\n address = "{path}"\n socket_mode = "660"\n}}')):
+        assert stat.S_IMODE(path.stat().st_mode) == 0o660
+        assert (await ProxyClient(f"unix://{path}").get("sys/health")).status == 200
+    assert not path.exists()
+
+
+async def test_tls_requires_a_client_certificate_and_reloads_its_own(app, tmp_path):
+    old, new, clients, port = trustme.CA(), trustme.CA(), trustme.CA(), free_port()
+    for name, ca in (("old", old), ("new", new), ("clients", clients)):
+        ca.cert_pem.write_to_path(tmp_path / name)
+    old.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(tmp_path / "pair")
+    clients.issue_cert("app.test").private_key_and_cert_chain_pem.write_to_path(tmp_path / "client")
+    block = f"""listener "tcp" {{
+      address = "127.0.0.1:{port}"
+      tls_cert_file = "{tmp_path}/pair"
+      tls_key_file = "{tmp_path}/pair"
+      tls_client_ca_file = "{tmp_path}/clients"
+      tls_require_and_verify_client_cert = true
+    }}"""
+    identity = {"client_cert": f"{tmp_path}/client", "client_key": f"{tmp_path}/client"}
+
+    async def check(ca, **settings):
+        client = ProxyClient(f"https://127.0.0.1:{port}", ca_cert=f"{tmp_path}/{ca}", **settings)
+        assert (await client.get("sys/health")).status == 200
+
+    async with running_agent(app.configure(block)) as running:
+        await check("old", **identity)
+        with pytest.raises(ConnectionFailed):
+            await check("old")
+        (tmp_path / "pair").write_text("truncated")
+        running.agent.reload()
+        await check("old", **identity)
+        new.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(tmp_path / "pair")
+        running.agent.reload()
+        await check("new", **identity)
+
+
+async def test_an_address_in_use_stops_the_start(app):
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(AgentFailed, match="already in use"):
+        async with running_agent(app.configure(build_listener(free_port()), build_listener(taken.getsockname()[1]))):
+            pass
+
+
+def test_a_setting_of_server_listeners_is_reported(tmp_path):
+    (path := tmp_path / "proxy.hcl").write_text(build_listener(1, "cors_enabled = true"))
+    (notice,) = load_config([str(path)], {}, "proxy").notices
+    assert "cors_enabled has an effect only in a server's listener" in str(notice)
+
+
+@pytest.mark.parametrize(
+    ("request_bytes", "status"),
+    [
+        (b"MARKED\r\n\r\n", 400),
+        (b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token MARKED\r\n\r\n", 400),
+        (b"GET http://127.0.0.1:1/v1/a HTTP/1.1\r\nHost: a\r\n\r\n", 400),
+        (b"GET /v1/a HTTP/1.1\r\nHost: a\r\nA: " + b"a" * 100_000 + b"\r\n\r\n", 431),
+        (b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 101\r\n\r\n", 413),
+        (b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n65\r\n" + b"a" * 101, 413),
+    ],
+    ids=["line", "header", "absolute", "long head", "long body", "long chunks"],
+)
+async def test_an_invalid_request_is_rejected_and_not_forwarded(app, upstream, request_bytes, status):
+    async with running_proxy(app, listener="max_request_size = 100", address=upstream.address) as proxy:
+        reader, writer = await connect(proxy)
+        writer.write(request_bytes)
+        response = await reader.readuntil(b"]}")
+        writer.close()
+    assert response.startswith(b"HTTP/1.1 %d " % status)
+    assert b"MARKED" not in response
+    assert not upstream.sent_to("a")
+
+
+async def test_pipelined_chunked_and_continued_requests(app, upstream):
+    upstream.script("a", lambda request: respond(200, b"<" + request.body + b">"))
+    requests = (
+        b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\none\r\n0\r\n\r\n"
+        b"PUT /v1/a HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nConnection: close\r\nContent-Length: 3\r\n\r\ntwo"
+    )
+    headers = 'custom_response_headers { "2xx" = { "X-Team" = ["shop"] } }'
+    async with running_proxy(app, listener=headers, address=upstream.address) as proxy:
+        response = await exchange(proxy, requests)
+    assert response.index(b"<one>") < response.index(b"100 Continue") < response.index(b"<two>")
+    assert response.count(b"X-Team: shop") == 2
+
+
+async def test_silent_and_surplus_connections_are_closed(app, monkeypatch):
+    async with running_proxy(app, listener='http_read_header_timeout = "50ms"') as proxy:
+        assert await exchange(proxy, b"GET /v1/") == b""
+    monkeypatch.setattr(listener, "CONNECTIONS_MAX", 1)
+    async with running_proxy(app) as proxy:
+        _, first = await connect(proxy)
+        with pytest.raises(ConnectionFailed):
+            await proxy.get("sys/health")
+        first.close()
+
+
+async def test_metrics_and_quit(app):
+    async with running_proxy(app) as proxy:
+        assert (await proxy.call("POST", "/agent/v1/quit")).status == 404
+        assert (await proxy.call("HEAD", "sys/health")).status == 200
+        assert (await proxy.get("sys/mounts")).status == 403
+        text = (await proxy.get("/agent/v1/metrics?format=prometheus")).body.decode()
+        assert {"vault_agent_proxy_success 1", "vault_agent_proxy_client_error 1"} <= set(text.splitlines())
+        assert "Gauges" in (await proxy.get("/agent/v1/metrics")).json()
+        assert (await proxy.get("/agent/v1/metrics?format=xml")).status == 400
+    async with running_proxy(app, listener="agent_api { enable_quit = true }") as proxy:
+        assert (await proxy.call("POST", "/agent/v1/quit")).status == 200
+        assert await proxy.running.task == 0
+
+
+async def test_a_stream_is_relayed_at_once_and_ends_with_its_client(app):
+    disconnected = []
+
+    async def serve(reader, writer):
+        if b"sys/watch" in await reader.readuntil(b"\r\n\r\n"):
+            writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n")
+            disconnected.append(await reader.read())
+
+    async with LoopbackServer(serve) as server, running_proxy(app, address=f"http://127.0.0.1:{server.port}") as proxy:
+        reader, writer = await connect(proxy)
+        writer.write(b"POST /v1/sys/watch HTTP/1.1\r\nHost: a\r\n\r\n")
+        await reader.readuntil(b"first")
+        writer.close()
+        await wait_until(lambda: disconnected)
