@@ -136,7 +136,7 @@ interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vau
 
 # At most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent_templates.py test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
+  test_agent_templates.py test_proxy.py test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
 interop-ci: $(READY) ## The part of `make interop` that CI runs
@@ -216,8 +216,8 @@ deploy-check: $(READY) ## Test deploy/ on real clusters: rolling restarts behind
 	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
 
 .PHONY: image-check
-image-check: $(READY) ## Build the image and run the pods of Vault's chart in it: CHART=directory (needs root, buildah, debootstrap, helm)
-	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py
+image-check: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap, helm)
+	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py
 
 .PHONY: sim
 sim: $(READY) ## Simulate a Raft cluster with seeded schedules: ARGS="--seeds 20000 --start 0"

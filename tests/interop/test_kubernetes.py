@@ -7,9 +7,11 @@ import secrets
 import signal
 
 import pytest
+from support.agents import Application
 from support.conda import find_program
+from support.injector import ANNOTATION_SETS, create_host_pod
 from support.real_services import request_json, running_kubernetes
-from support.server import ROOT_TOKEN, running_dev
+from support.server import BINARY, ROOT_TOKEN, running_dev
 
 from strongroom_node.registration import kubernetes
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
@@ -90,6 +92,18 @@ def test_only_a_bound_account_with_a_genuine_token_logs_in(either_mount, cluster
     other = cluster.create_account(namespace, "job")
     assert either_mount.log_in(other)[0] == 403
     assert either_mount.log_in(f"{jwt.rpartition('.')[0]}.{other.rpartition('.')[2]}")[0] == 403
+
+
+async def test_an_injected_agent_and_the_csi_provider_log_in(either_mount, cluster, namespace, tmp_path_factory):
+    app = Application(either_mount.server.address, ROOT_TOKEN, tmp_path_factory.mktemp("app"))
+    app.put("db", "password")
+    app.write(f"sys/auth/{app.name}-k8s", type="kubernetes")
+    app.write(f"auth/{app.name}-k8s/config", **either_mount.config)
+    bounds = {"bound_service_account_names": "web", "bound_service_account_namespaces": namespace}
+    app.write(f"auth/{app.name}-k8s/role/web", token_policies=app.name, **bounds)
+    pod = create_host_pod(app, cluster.create_account(namespace, "web"), tmp_path_factory.mktemp("p"), BINARY)
+    assert pod.run_init_container(ANNOTATION_SETS["default"])["db"][0].startswith(b"data: map[value:password]\n")
+    await pod.check_csi_agent()
 
 
 def test_the_audience_is_checked(either_mount, cluster, namespace):

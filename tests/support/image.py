@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 from contextlib import contextmanager
@@ -72,3 +73,23 @@ def built_image():
     finally:
         buildah("umount", container)
         buildah("rm", container)
+
+
+def build_launcher(root, directory, volumes):
+    """Return a command prefix that runs a command in the image: as user 100, read-only, and without capabilities.
+
+    Each volume is a path below both `directory` and the image's root. The command shares the host's network.
+    """
+    for volume in volumes:
+        (root / volume).mkdir(parents=True, exist_ok=True)
+    mounts = [
+        ["mount", "--bind", root, root],
+        ["mount", "-o", "remount,bind,ro", root],
+        ["mount", "--rbind", "/dev", root / "dev"],
+        *(["mount", "--bind", directory / volume, root / volume] for volume in volumes),
+    ]
+    script = " && ".join([*(shlex.join(map(str, mount)) for mount in mounts), 'exec "$@"'])
+    return [
+        "unshare", "--mount", "sh", "-c", script, "sh", "chroot", str(root),
+        "setpriv", "--reuid=100", "--regid=1000", "--clear-groups", "--inh-caps=-all", "--bounding-set=-all", "--no-new-privs",
+    ]  # fmt: skip

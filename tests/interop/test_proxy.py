@@ -1,0 +1,18 @@
+"""`strongroom proxy` behaves like `vault proxy`, and works in front of Vault."""
+
+import pytest
+from support.agents import Application
+from support.conda import find_program
+from support.fake_rabbitmq import running_rabbitmq
+from support.proxies import EXPECTED_RESULTS, run_scenario
+from support.server import BINARY, running_dev
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.mark.parametrize(("proxy", "server"), [("strongroom", "vault"), ("vault", "strongroom")])
+async def test_the_scenario(tmp_path, proxy, server):
+    binaries = {"strongroom": BINARY, "vault": find_program("vault", "vault")}
+    with running_dev({"CHECKPOINT_DISABLE": "1"}, binaries[server]) as running, running_rabbitmq() as rabbit:
+        app = Application(running.address, running.token, tmp_path)
+        assert await run_scenario(app, rabbit, binaries[proxy]) == EXPECTED_RESULTS
