@@ -18,6 +18,7 @@ const SUGGESTIONS_MAX = 200;
 export function createForm({ fields, values = {}, submit, id = "field" }) {
   const initial = Object.fromEntries(fields.map((field) => [field.name, formatField(field, values[field.name])]));
   const state = { id, fields, texts: { ...initial }, errors: {}, error: null, raw: {}, suggestions: {}, filter: "" };
+  state.isEditing = !isEmpty(values);
   const hasCommon = fields.some((field) => field.isCommon);
   const leading = fields.filter((field) => !field.isParameter).slice(0, hasCommon ? 0 : LEADING_FIELDS);
   const isSet = (field) => initial[field.name] !== "0" && ![undefined, field.default].some(
@@ -125,7 +126,7 @@ function Control(state, field) {
     const choices = [...new Set([...field.enum.map(String), text])].filter(Boolean);
     return Field({ ...common, tag: "select" }, Options([["", fallback ? `Default (${fallback})` : "Not set"], ...choices]));
   }
-  common.placeholder = fallback || describeFormat(field);
+  common.placeholder = field.isSecret && state.isEditing ? "The current value is never shown" : fallback || describeFormat(field);
   if (field.isSecret && name.includes("password")) return Field({ ...common, type: "password", autocomplete: "new-password" });
   if (field.of) {
     // Each suggestion for a list completes its last item.
@@ -136,7 +137,7 @@ function Control(state, field) {
   if (field.isParameter || type === "integer" || type === "number") return Field(common);
   const isMultiline = type === "object" || (type === "array" && !field.isCommaSeparated);
   return [
-    Field({ ...common, tag: "textarea", rows: 1, class: field.isSecret && !field.isBase64 ? "masked" : null,
+    Field({ ...common, tag: "textarea", rows: 1, class: field.isSecret && !field.isBase64 ? "masked" : text.includes("\n") && "mono",
       onkeydown: isMultiline ? null : submitOnEnter }),
     field.isBase64 && Field({ id: `${id}-encode`, type: "checkbox", label: "Encode this text as base64",
       checked: !state.raw[name], onchange: (event) => (state.raw[name] = !event.target.checked) }),
