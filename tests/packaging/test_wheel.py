@@ -75,6 +75,15 @@ def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
     assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
 
 
+def test_the_web_ui_loads_from_the_wheel(wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    wheel.extractall(tmp_path)
+    program = "from strongroom_node.http import ui; print(ui.DIRECTORY, *ui.load_assets().plain)"
+    result = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
+    directory, *paths = result.stdout.split()
+    assert Path(directory).is_relative_to(tmp_path)
+    assert {"/ui/", "/ui/app.js", "/ui/pages/kv/index.js"} <= set(paths)
+
+
 def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:
     (entry_points,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
     assert "strongroom = strongroom_node.cli.main:main" in wheel.read(entry_points).decode()

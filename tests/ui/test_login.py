@@ -59,6 +59,10 @@ def test_the_login_is_small_and_accepts_a_token(open_tab, api):
     assert is_valid(api, token), "a token that the user typed must survive the logout"
 
 
+def test_a_dev_server_prints_the_url(server):
+    assert f"The web UI is at {server.address}/ui/" in server.log
+
+
 def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     first = open_tab()
     first.load()

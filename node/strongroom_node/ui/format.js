@@ -2,8 +2,8 @@
 
 const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
 const WORDS = Object.fromEntries(
-  ("ACL ACME API ARN AWS CA CIDR CIDRs CN CRL CRLs CSR DN DNS EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
-    "OCSP OIDC OTP OU PEM PKI SANs SSH STS TLS TOTP TTL URI URL URLs").split(" ").map((word) => [word.toLowerCase(), word]));
+  ("ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
+    "OCSP OIDC Okta OTP OU PEM PingID PKI SANs SSH STS TLS TOTP TTL URI URL URLs").split(" ").map((word) => [word.toLowerCase(), word]));
 
 /** Format seconds exactly, in a form that the server accepts: `1h30m`. */
 export function formatDuration(seconds) {

@@ -104,8 +104,8 @@ export function matchEndpoint(endpoints, path) {
 export const fillTemplate = (template, values) => template.replace(/\{(\w+)\}/g, (open, name) => values[name] || open);
 
 // AppRole repeats each field of a role as a path of its own.
-const repeatsField = (endpoint, item) => endpoint.type === "settings" && endpoint.canDelete &&
-  endpoint.fields.every((field) => item.responseFields.some(({ name }) => name === field.name));
+const repeatsField = ({ type, canDelete, template }, item) => (type === "view" || (type === "settings" && canDelete)) &&
+  item.responseFields.some(({ name }) => template.endsWith(`}/${name.replaceAll("_", "-")}`));
 
 // Unauthenticated paths are those of protocols: logins, ACME, OCSP. Programs call them, not people.
 const isForPeople = (endpoint) => !endpoint.isPublic || endpoint.canList;

@@ -12,9 +12,10 @@ function show(message) {
   redraw();
 }
 
-/** Show a short message. A success disappears by itself, and leaves a pending undo in place. */
-export function announce(text, tone = "ok") {
-  const pending = current?.undo ? current : current?.pending;
+const findOffer = () => (current?.undo ? current : current?.pending);
+
+/** Show a short message; a success disappears by itself. It ends the offer to undo, unless that is passed as `pending`. */
+export function announce(text, tone = "ok", pending = null) {
   const message = { text, tone, pending };
   show(message);
   if (tone === "ok") setTimeout(() => current === message && show(pending), MESSAGE_MS);
@@ -30,7 +31,7 @@ export const clearStatus = () => show(null);
 
 /** Undo the last change, if there is one. */
 export async function undoLast() {
-  const offer = current?.undo ? current : current?.pending;
+  const offer = findOffer();
   if (!offer) return;
   show({ text: "Undoing…", tone: "info" });
   try {
@@ -62,8 +63,8 @@ export async function copyText(text, what) {
   let isCopied = document.execCommand("copy");
   document.removeEventListener("copy", fill);
   isCopied ||= await navigator.clipboard?.writeText(text).then(() => true, () => false);
-  if (isCopied) announce(`Copied ${what}.`);
-  else announce("The browser does not allow copying. Select the text instead.", "warning");
+  if (isCopied) announce(`Copied ${what}.`, "ok", findOffer());
+  else announce("The browser does not allow copying. Select the text instead.", "warning", findOffer());
   return isCopied;
 }
 

@@ -38,13 +38,14 @@ export async function openOverview({ mount, endpoints, signal }) {
     const creator = canCreate(can, creators[index], creators[index]?.template) && creators[index];
     const isPreviewed = isListable && endpoint.item; // a list without items, such as all accessors, can be large
     const names = isPreviewed ? await list(endpoint.template, { limit: PREVIEW_NAMES + 1 }, signal).catch(() => null) : null;
-    return { endpoint, isListable, creator, names };
+    // Without a form of its own, a list is filled by the actions below it, such as `issuers/generate/root`.
+    const starters = top.filter((each) => each.template.startsWith(`${endpoint.template}/`) && each.canWrite && canOpen(can, each, each.template));
+    return { endpoint, isListable, creator, names, starters };
   }));
   const granted = (await loadGrantedPaths(mount.path))
     .filter(({ path, isPrefix }) => !isPrefix && Object.keys(matchEndpoint(endpoints, path)?.values ?? {}).length)
     .filter(({ path }) => matchEndpoint(top, path) || mount.type !== "identity").map(({ path }) => path);
-  const rank = ({ creator, names }) => Number(Boolean(creator)) + 2 * Number(names?.keys.length > 0);
-  const cards = previews.filter((card) => card.endpoint.item && rank(card)).sort((a, b) => rank(b) - rank(a));
+  const cards = selectCards(previews);
   const describe = (endpoint) => ({ ...endpoint, title: formatTitle(endpoint, mount.path), path: formatTarget(endpoint, endpoint.template) });
   const others = top.filter((each) => !cards.some(({ endpoint }) => endpoint === each) && canOpen(can, each, each.template)).map(describe);
   const isConfiguration = ({ type, template }) => type === "settings" || /\/config\/(?!rotate)/.test(template);
@@ -59,7 +60,16 @@ export async function openOverview({ mount, endpoints, signal }) {
       Empty({ icon: "lock", title: "Nothing to show", text: "If your token may use a path in this mount, enter it in the search field." }));
 }
 
-function ListCard({ endpoint, isListable, creator, names }, mount) {
+// Choose the lists that are worth a card, with the main ones first.
+function selectCards(previews) {
+  const hasNames = (template) => previews.some(({ endpoint }) => endpoint.template === template.replace(/\/id$/, "/name"));
+  const rank = ({ endpoint, creator }) => endpoint.template.replace(/\/(id|name)$/, "").split("/").length + (creator ? 0 : 0.5);
+  return previews.filter(({ endpoint: { item, template }, creator, names, starters }) =>
+    item && (creator || names?.keys.length || (names && starters.length)) && !(template.endsWith("/id") && hasNames(template)),
+  ).sort((a, b) => rank(a) - rank(b));
+}
+
+function ListCard({ endpoint, isListable, creator, names, starters }, mount) {
   const title = formatTitle(endpoint, mount.path);
   const target = link(`${endpoint.template}/`);
   const labelOf = (name) => NAME_KEYS.map((key) => names.key_info[name]?.[key]).find(Boolean) ?? name;
@@ -69,7 +79,8 @@ function ListCard({ endpoint, isListable, creator, names }, mount) {
     h("ul", null, names?.keys.slice(0, PREVIEW_NAMES).map((name) => h("li", null,
       h("a", { class: "entry mono", href: link(formatItemPath(endpoint.item, {}, name)) }, Icon("file"), h("span", null, labelOf(name)))))),
     names?.keys.length > PREVIEW_NAMES && h("a", { href: target }, "Show all"),
-    names?.keys.length === 0 && h("p", { class: "muted" }, "None yet."));
+    names?.keys.length === 0 && [h("p", { class: "muted" }, "None yet."), starters.map((each) =>
+      h("a", { class: "entry", href: link(each.template) }, Icon("plus"), formatTitle(each, endpoint.template)))]);
 }
 
 export async function openList(page) {

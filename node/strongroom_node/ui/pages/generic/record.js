@@ -40,9 +40,9 @@ function describeRelated({ endpoint, endpoints, values, mount }) {
     const path = fillTemplate(other.template, isBelow ? values : { [parameter]: name });
     const title = formatTitle(other, isBelow ? endpoint.template : mount.path);
     const entry = { endpoint: other, title, description: other.description, path, isBelow };
-    const listing = other.canList && other.type !== "list" &&
-      { ...entry, endpoint: { ...other, type: "list", canWrite: false }, title: `List ${title}s`, description: "" };
-    return [entry, listing].filter(Boolean);
+    if (!other.canList || other.type === "list") return entry;
+    const listing = { ...entry, endpoint: { ...other, type: "list", canWrite: false }, title: `${title}s`, description: "" };
+    return [{ ...entry, title: `Create ${formatNoun(other)}` }, listing];
   });
 }
 

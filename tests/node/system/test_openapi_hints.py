@@ -1,0 +1,46 @@
+"""What the OpenAPI document tells the web UI: one mount at a time, references, and reads with side effects."""
+
+import json
+
+from support.node import running_node
+
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.sdk.path import Where
+
+TYPES = {
+    **{name: engine_registry.load_engine_type(name) for name in engine_registry.BUILTIN},
+    **{f"auth/{name}": auth_registry.load_auth_method(name) for name in auth_registry.BUILTIN},
+}
+
+
+async def read_document(node, token="root", **query):
+    return json.loads((await node.ask("read", "sys/internal/specs/openapi", token, **query)).raw.body)
+
+
+async def test_a_document_can_describe_one_visible_mount():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/team/transit", type="transit")
+        paths = (await read_document(node, mount="team/transit"))["paths"]
+        assert all(path.startswith("/team/transit/") for path in paths)
+        assert paths["/team/transit/backup/{name}"]["x-strongroom-side-effects"]
+        assert paths["/team/transit/encrypt/{name}"]["parameters"][0]["schema"]["x-strongroom-of"] == "keys"
+        assert (await read_document(node, "", mount="team/transit/"))["paths"] == {}
+        assert "/sys/health" in (await read_document(node))["paths"]
+
+
+def test_a_read_that_needs_the_active_node_declares_its_side_effects():
+    unmarked = {
+        f"{name}/{path.pattern}"
+        for name, kind in TYPES.items()
+        for path in kind.paths
+        if path.read and path.where is Where.ACTIVE and not (path.side_effects or path.unauthenticated)
+    }
+    assert not unmarked
+
+
+def test_every_reference_names_a_list():
+    for name, kind in TYPES.items():
+        lists = {path.pattern for path in kind.paths if path.list}
+        references = {field.of for path in kind.paths for field in path.fields.values() if field.of}
+        assert references - {"/sys/policies/acl", "/sys/plugins/catalog/database"} <= lists, name
