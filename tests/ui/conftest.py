@@ -11,6 +11,13 @@ from support.browser import API, CHROMIUM, Tab, running_chromium
 from support.server import Server, running_dev
 from support.ui_sample import create_sample
 
+# Dismiss what a test left open, and return the token. A new session after every test would take much longer.
+RESET = """async () => {
+  (await import("/ui/components/status.js")).clearStatus();
+  (await import("/ui/components/dialog.js")).closeDialog();
+  return (await import("/ui/api.js")).getToken();
+}"""
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -59,7 +66,7 @@ def open_tab(browser: Browser, server: Server) -> Iterator[Callable[..., Tab]]:
 
 @pytest.fixture(scope="session")
 def shared_tab(browser: Browser, server: Server) -> Tab:
-    tab = Tab(browser.new_context(), server.address)
+    tab = Tab(browser.new_context(viewport={"width": 900, "height": 600}), server.address)
     tab.log_in(server.token)
     return tab
 
@@ -69,7 +76,10 @@ def tab(shared_tab: Tab, server: Server) -> Iterator[Tab]:
     """A tab that is logged in as root. It is shared, because a new browser profile costs a second of CPU time."""
     yield shared_tab
     problems = shared_tab.list_unexpected()
-    shared_tab.switch_token(server.token)
+    if shared_tab.page.evaluate(RESET) == server.token:
+        shared_tab.go("sys/policies/acl/root")  # a small page without timers
+    else:
+        shared_tab.switch_token(server.token)
     shared_tab.problems.clear()
     shared_tab.allowed.clear()
     assert not problems

@@ -32,7 +32,7 @@ export async function openEditor(page) {
     // Some secrets are returned only once, such as the seed of a TOTP key.
     const hasNews = Object.keys(response.data ?? {}).some((key) => !(key in (response.stored ?? {})));
     if (hasNews) result = { response, path: request.recordPath };
-    else navigate(request.recordPath);
+    else if (!page.signal.aborted) navigate(request.recordPath);
   }
   const fields = [...open.map((field) => ({ ...field, of: null })), ...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name))];
   const form = createForm({ fields, values: edit.before ?? {}, submit });
