@@ -1,6 +1,7 @@
 """Everything that the agent reads and checks before it starts. `-check` stops after this step."""
 
 from dataclasses import dataclass
+from urllib.parse import SplitResult
 
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings, split_address
@@ -34,7 +35,8 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     settings = Settings()
     try:
         settings = build_settings(config, options)
-        split_address(settings.address)
+        if _is_own_listener(split_address(settings.address), config):
+            errors.append("the server's address is one of the listeners; check the vault block and VAULT_ADDR")
     except SettingsInvalid as error:
         errors.append(f"cannot connect to the server: {error}")
     if parse_level(config.log_level or "info") is None:
@@ -46,6 +48,18 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
         notices.append("telemetry: metrics are not pushed; read them from a listener instead")
     return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
+
+
+def _is_own_listener(server: SplitResult, config: AgentConfig) -> bool:
+    """Return whether requests would loop, as when the agent inherits the VAULT_ADDR that is meant for its clients."""
+    if server.scheme == "unix":
+        addresses = {server.netloc + server.path}
+    else:
+        host = "127.0.0.1" if server.hostname == "localhost" else server.hostname
+        addresses = {server.netloc, f"{host}:{server.port}"}
+        if host == "127.0.0.1":
+            addresses |= {f"{name}:{server.port}" for name in ("", "0.0.0.0", "[::]", "localhost")}  # noqa: S104
+    return any(listener.config.address in addresses for listener in config.listeners)
 
 
 def _build_log_settings(config: AgentConfig) -> LogSettings:

@@ -16,10 +16,10 @@ NO_RETRIES = "retry { num_retries = -1 }"
 async def test_headers_and_bodies_are_forwarded_unchanged(app, upstream):
     upstream.script("a%20b", b"HTTP/1.1 201 X\r\nX-A: 1\r\nX-A: 2\r\nContent-Length: 3\r\n\r\n\xff\x00\n")
     async with running_proxy(app, address=upstream.address) as proxy:
-        response = await proxy.call("PATCH", "a%20b?c=%2F", {"n": 1.0}, "own", X_Custom="caf\xe9")
+        response = await proxy.call("PATCH", "a%20b?c=%2F", {"n": 1.0}, "own", X_Custom="\xe9t\xe9")
     (request,) = upstream.sent_to("a%20b")
     assert (request.method, request.target, request.body) == ("PATCH", "/v1/a%20b?c=%2F", b'{"n": 1.0}')
-    assert (request.get_header("X-Vault-Token"), request.get_header("X-Custom")) == ("own", "caf\xe9")
+    assert (request.get_header("X-Vault-Token"), request.get_header("X-Custom")) == ("own", "\xe9t\xe9")
     assert (response.status, response.body) == (201, b"\xff\x00\n")
     assert [value for name, value in response.header_pairs if name == "X-A"] == ["1", "2"]
 

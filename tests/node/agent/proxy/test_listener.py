@@ -16,6 +16,8 @@ from support.server import free_port
 from strongroom_client.errors import ConnectionFailed
 from strongroom_node.agent.config.load import load_config
 from strongroom_node.agent.errors import AgentFailed
+from strongroom_node.agent.options import AgentOptions
+from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.proxy import listener
 
 pytestmark = pytest.mark.integration
@@ -77,6 +79,15 @@ async def test_an_address_in_use_stops_the_start(app):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(AgentFailed, match="already in use"):
         async with running_agent(app.configure(build_listener(free_port()), build_listener(taken.getsockname()[1]))):
             pass
+
+
+@pytest.mark.parametrize(
+    ("address", "is_loop"), [("http://127.0.0.1:1", True), ("http://localhost:1", True), ("http://127.0.0.1:2", False)]
+)
+def test_a_proxy_cannot_be_its_own_server(tmp_path, address, is_loop):
+    (path := tmp_path / "proxy.hcl").write_text(build_listener(1))
+    plan = load_plan(AgentOptions(config_paths=(str(path),), environ={"VAULT_ADDR": address}))
+    assert ["is one of the listeners" in error for error in plan.errors] == [True] * is_loop
 
 
 def test_a_setting_of_server_listeners_is_reported(tmp_path):
