@@ -186,7 +186,7 @@ ui: $(READY) ## Test the web UI in a browser (needs Chromium)
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/ui
 
 .PHONY: ui-full
-ui-full: $(READY) ## The same with larger counts
+ui-full: $(READY) ## The same with every engine, policy, change and colour scheme
 	@STRONGROOM_UI_FULL=1 $(BIN)/pytest -m slow -rs $(ARGS) tests/ui
 
 .PHONY: promises

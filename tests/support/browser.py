@@ -7,7 +7,7 @@ import secrets
 import shutil
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -51,6 +51,12 @@ def running_chromium() -> Iterator[Browser]:
 def is_full_run() -> bool:
     """Return whether `make ui-full` asks for larger counts."""
     return bool(os.environ.get("STRONGROOM_UI_FULL"))
+
+
+def limit_cases(cases: Iterable[Any], count: int) -> list[Any]:
+    """Return all cases for `make ui-full`, and otherwise `count` of them, evenly spaced."""
+    every = list(cases)
+    return every if is_full_run() else [every[index * len(every) // count] for index in range(count)]
 
 
 def unique(prefix: str) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from support.browser import Tab
+from support.browser import Tab, limit_cases
 from support.ui_sample import MARKED_SECRET
 
 LIST_ROUTES = """async () => {
@@ -46,7 +46,7 @@ def test_no_page_leaves_a_secret_or_the_token_behind(open_tab, api, server):
     assert all(url.startswith(f"{server.address}/") for url in urls)
 
 
-@pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 360)])
+@pytest.mark.parametrize(("scheme", "width"), limit_cases([("dark", 360), ("light", 1280)], 1))
 def test_every_page_is_accessible(open_tab, server, scheme, width):
     tab = open_tab(color_scheme=scheme, viewport={"width": width, "height": 800}, bypass_csp=True)
     tab.load()

@@ -4,7 +4,7 @@ import json
 import subprocess
 
 import pytest
-from support.browser import unique
+from support.browser import limit_cases, unique
 from support.server import BINARY, clean_environment
 from support.ui_sample import MARKED_SECRET
 
@@ -51,7 +51,7 @@ def copy_as(tab):
     return texts
 
 
-@pytest.mark.parametrize("route", READS)
+@pytest.mark.parametrize("route", limit_cases(READS, 3))
 def test_the_commands_return_what_the_page_shows(tab, api, run, route):
     tab.go(route)
     assert READS[route] in tab.page.evaluate(READ_PAGE)

@@ -5,7 +5,7 @@ import re
 import pytest
 import trustme
 from playwright.sync_api import expect
-from support.browser import unique
+from support.browser import limit_cases, unique
 from support.fake_rabbitmq import running_rabbitmq
 
 from strongroom_node.auth import registry as auth_registry
@@ -68,7 +68,7 @@ def test_every_builtin_type_has_an_item_below():
     assert builtin - {"kv", "cubbyhole"} <= ITEMS.keys()
 
 
-@pytest.mark.parametrize("kind", ITEMS)
+@pytest.mark.parametrize("kind", limit_cases(ITEMS, 3))
 def test_an_item_is_created_read_and_deleted(tab, api, kind):
     folder, values = ITEMS[kind]
     mount, name = kind if kind in {"auth/token", "identity"} else unique(kind), unique("item")

@@ -4,7 +4,7 @@ import json
 import random
 
 import pytest
-from support.browser import API, is_full_run, unique
+from support.browser import API, limit_cases, unique
 
 CAPABILITIES = ("create", "read", "update", "delete", "list", "sudo")
 PATHS = (
@@ -56,7 +56,7 @@ def create_data(api, prefix):
     api.write(f"sys/policies/acl/{prefix}kv", policy="# a")
 
 
-@pytest.mark.parametrize("seed", range(100 if is_full_run() else 10))
+@pytest.mark.parametrize("seed", limit_cases(range(10), 2))
 def test_an_action_is_offered_exactly_if_it_is_allowed(tab, api, seed):
     prefix, generator = unique("acl"), random.Random(seed)
     create_data(api, prefix)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 import pytest
-from support.browser import unique
+from support.browser import limit_cases, unique
 
 OLD_POLICY, NEW_POLICY = (f'path "{path}" {{ capabilities = ["read"] }}' for path in ("old", "new"))
 
@@ -95,7 +95,7 @@ def apply_change(tab, api, change):
     return path, read, before
 
 
-@pytest.mark.parametrize("name", CHANGES)
+@pytest.mark.parametrize("name", limit_cases(CHANGES, 5))
 def test_one_keystroke_undoes_a_change(tab, api, name):
     _, read, before = apply_change(tab, api, CHANGES[name])
     tab.page.keyboard.press("Control+z")
@@ -103,7 +103,7 @@ def test_one_keystroke_undoes_a_change(tab, api, name):
     assert read() == before
 
 
-@pytest.mark.parametrize("name", [name for name, change in CHANGES.items() if change.concurrent])
+@pytest.mark.parametrize("name", limit_cases((name for name in CHANGES if CHANGES[name].concurrent), 2))
 def test_undo_is_refused_after_a_concurrent_change(tab, api, name):
     path, read, _ = apply_change(tab, api, CHANGES[name])
     api.write(path, **CHANGES[name].concurrent)
