@@ -140,7 +140,9 @@ class TokenRenewer:
                     raise
                 self._on_error("login", error)
                 failures += 1
-                await wait_for_event(self._clock, self._login_requested, self._delay(self._backoff, failures, error))
+                await wait_for_event(
+                    self._clock, self._login_requested, self._compute_delay(self._backoff, failures, error)
+                )
 
     async def _renew_until_due(self) -> None:
         """Renew the token until a login is needed. An unreachable server never invalidates the token."""
@@ -160,7 +162,7 @@ class TokenRenewer:
                 if self._clock.monotonic() >= self.lifetime.expires_at and _is_server_verdict(error):
                     return  # the server responds, but cannot renew this token
                 failures += 1
-                due_at = self._clock.monotonic() + self._delay(REQUEST_BACKOFF, failures, error)
+                due_at = self._clock.monotonic() + self._compute_delay(REQUEST_BACKOFF, failures, error)
             else:
                 failures = 0
                 due_at = self.lifetime.compute_due_time(self._clock.random(), RENEW_FRACTION)
@@ -177,7 +179,7 @@ class TokenRenewer:
             self.lifetime = renewed
         return not previous.is_capped(renewed)
 
-    def _delay(self, backoff: Backoff, failures: int, error: ClientError) -> float:
+    def _compute_delay(self, backoff: Backoff, failures: int, error: ClientError) -> float:
         requested = error.retry_after_seconds if isinstance(error, RequestFailed) else None
         return max(backoff.compute_delay(failures, self._clock.random()), requested or 0)
 

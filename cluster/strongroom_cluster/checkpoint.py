@@ -69,7 +69,7 @@ class Checkpointer:
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
         is_due = self._journal.written_bytes >= self._due and index >= self._due_index
-        if is_due and self._running is None and not self._is_stopping and _seconds() >= self._again_at:
+        if is_due and self._running is None and not self._is_stopping and _get_loop_time() >= self._again_at:
             self.start_checkpoint()
 
     def start_checkpoint(self) -> None:
@@ -99,7 +99,7 @@ class Checkpointer:
         error = made.exception()
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), again_seconds=RETRY_SECONDS)
-            self._again_at = _seconds() + RETRY_SECONDS
+            self._again_at = _get_loop_time() + RETRY_SECONDS
         elif made.result():
             _log.info("checkpoint made", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
@@ -136,7 +136,7 @@ def create_checkpoint(folder: Path, snapshot: LMDBSnapshot, index: int, is_stopp
     return True
 
 
-def _seconds() -> float:
+def _get_loop_time() -> float:
     return asyncio.get_running_loop().time()
 
 

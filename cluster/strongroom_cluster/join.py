@@ -185,7 +185,7 @@ class JoinChallenger:
         if opened is None:
             raise JoinRejected("the challenge has expired or was not issued by this node: request a new one")
         nonce, node_id, end = opened
-        if not hmac.compare_digest(proof, _proof(nonce, candidate)) or node_id != candidate.node_id:
+        if not hmac.compare_digest(proof, _compute_proof(nonce, candidate)) or node_id != candidate.node_id:
             raise JoinRejected("the challenge response is invalid: the node has a different seal")
         if now >= end:
             raise JoinRejected("the challenge has expired: request a new one")
@@ -239,7 +239,7 @@ def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCand
         raise JoinFailed("the challenge was issued by a cluster with a different seal") from None
     if node_id != candidate.node_id:
         raise JoinFailed("the challenge is for another node")
-    return _proof(nonce, candidate)
+    return _compute_proof(nonce, candidate)
 
 
 def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: JoinCandidate) -> JoinGrant:
@@ -277,7 +277,7 @@ def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
     return nonce, node_id, end
 
 
-def _proof(nonce: bytes, candidate: JoinCandidate) -> bytes:
+def _compute_proof(nonce: bytes, candidate: JoinCandidate) -> bytes:
     said = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
     return hmac.digest(nonce, said, "sha256")
 

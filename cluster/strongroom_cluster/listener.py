@@ -72,7 +72,7 @@ class ClusterListener:
         if self._socket is not None:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
-    def _own(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
+    def _start_task(self, work: Awaitable[Any]) -> asyncio.Future[Any]:
         """Run `work` as a task that `close` cancels."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
@@ -101,9 +101,9 @@ class ClusterListener:
             return
         under_way[address[0]] += 1
         newcomer = _ALPNDispatcher(self, who)
-        answering = self._own(self._perform_handshake(newcomer, call))
+        answering = self._start_task(self._perform_handshake(newcomer, call))
         # Clean up in a callback, because the task may be canceled before it starts.
-        answering.add_done_callback(lambda _: self._answered(newcomer, call, address[0]))
+        answering.add_done_callback(lambda _: self._on_handshake_done(newcomer, call, address[0]))
 
     async def _perform_handshake(self, newcomer: "_ALPNDispatcher", call: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
@@ -113,7 +113,7 @@ class ClusterListener:
         except (OSError, TimeoutError) as error:
             self.refusals.report_rejection(f"no handshake: {str(error) or 'timeout'}", newcomer.who)
 
-    def _answered(self, newcomer: "_ALPNDispatcher", call: socket.socket, host: str) -> None:
+    def _on_handshake_done(self, newcomer: "_ALPNDispatcher", call: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1
         if not self._handshakes[host]:
             del self._handshakes[host]

@@ -125,7 +125,7 @@ class LocalLog:
         try:
             batch = self._append_batch(batch)
             if not self.pace.is_slow:
-                self._record_sync_duration(_timed(self._journal.sync))
+                self._record_sync_duration(_measure_seconds(self._journal.sync))
                 self._finish(batch)
                 return
         except JournalFull as error:
@@ -136,7 +136,7 @@ class LocalLog:
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
-        self._syncing = asyncio.get_running_loop().run_in_executor(self._executor, _timed, self._journal.sync)
+        self._syncing = asyncio.get_running_loop().run_in_executor(self._executor, _measure_seconds, self._journal.sync)
         self._syncing.add_done_callback(partial(self._handle_sync_done, batch))
 
     def _append_batch(self, batch: list[_Proposal]) -> list[_Proposal]:
@@ -226,7 +226,7 @@ class LocalLog:
                 listener(state)
 
 
-def _timed(work: Callable[[], None]) -> float:
+def _measure_seconds(work: Callable[[], None]) -> float:
     """Call `work` and return its duration in seconds."""
     began = time.perf_counter()
     work()

@@ -35,7 +35,7 @@ def full(_self: LMDBSnapshot, target: Path, _is_stopping: object = None) -> bool
 
 async def test_a_full_disk_is_tried_again_after_a_while(tmp_path: Path, store, monkeypatch) -> None:
     backend, machine, journal = store
-    monkeypatch.setattr(checkpoint, "_seconds", lambda: clock[0])
+    monkeypatch.setattr(checkpoint, "_get_loop_time", lambda: clock[0])
     clock = [100.0]
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, bytes_min=0)
     checkpointer._due = 0

@@ -103,7 +103,7 @@ def test_a_challenge_is_for_one_node(challenger: JoinChallenger) -> None:
     # Even a holder of the key cannot use it under another name.
     nonce = joining._read_challenge(challenger._salts[0].aead, challenge)[0]
     with pytest.raises(JoinRejected, match="is invalid"):
-        challenger.verify_proof(challenge, joining._proof(nonce, NEW), NEW, 101.0)
+        challenger.verify_proof(challenge, joining._compute_proof(nonce, NEW), NEW, 101.0)
 
 
 def test_another_node_or_a_restarted_one_does_not_take_it(challenger: JoinChallenger) -> None:

@@ -90,7 +90,7 @@ async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPa
         threads.append(threading.current_thread() is not threading.main_thread())
         return seconds.pop(0)
 
-    monkeypatch.setattr(local, "_timed", timed)
+    monkeypatch.setattr(local, "_measure_seconds", timed)
     await log.start()
     for number in range(300):
         await log.propose(put(b"%d" % number))

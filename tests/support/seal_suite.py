@@ -51,12 +51,12 @@ class SealSuite:
     async def test_a_recovery_key_is_not_taken_for_a_root_key(self, seal):
         store = open_store(None)
         await store.start()
-        custody = RootKeyStore(store.barrier, seal)
+        key_store = RootKeyStore(store.barrier, seal)
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"recovery\x00" + KEY)})
         with pytest.raises(UnwrapFailed, match="for another use"):
-            await custody.unwrap_root_key()
+            await key_store.unwrap_root_key()
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"root\x00" + KEY)})
-        assert await custody.unwrap_root_key() == KEY
+        assert await key_store.unwrap_root_key() == KEY
         await store.close()
 
     async def test_one_that_is_away_says_so(self, seal, away):

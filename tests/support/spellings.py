@@ -126,7 +126,7 @@ class World:
         path, _ = split_target(target)
         request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
         route = self.core.pipeline._route(request)
-        self.core.parts.rights.get_acl = lambda _entry, _identity, **_: acl
+        self.core.parts.acl_resolver.get_acl = lambda _entry, _identity, **_: acl
         try:
             self.core.pipeline._authorize(request, route).send(None)  # waits for long policies only
         except StopIteration:

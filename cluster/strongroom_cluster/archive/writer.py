@@ -61,7 +61,7 @@ class ArchiveWriter:
         packer = zlib.compressobj(self._choose_compression_level(), zlib.DEFLATED, _RAW)
         ready = bytearray()
         crc = size = 0
-        for part in self._parts():
+        for part in self._iter_tar_chunks():
             crc, size = zlib.crc32(part, crc), size + len(part)
             ready += packer.compress(part)
             if len(ready) >= _PIECE_BYTES:
@@ -79,7 +79,7 @@ class ArchiveWriter:
         add = meter.add
         reported = records = size = 0
         prefix = RESERVED
-        for key, record in self._records():
+        for key, record in self._iter_records():
             add(key, record)
             if not key.startswith(prefix):
                 self._add_prefix_totals(prefix, records, size)
@@ -101,28 +101,28 @@ class ArchiveWriter:
         known = counts.get(name, RecordCount())
         counts[name] = RecordCount(known.records + records, known.size + size)
 
-    def _records(self) -> Iterator[tuple[bytes, bytes]]:
+    def _iter_records(self) -> Iterator[tuple[bytes, bytes]]:
         return (item for item in self._moment.items() if item[0] >= _FIRST or layout.is_archived(item[0]))
 
-    def _parts(self) -> Iterator[bytes]:
+    def _iter_tar_chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""
         facts = self._facts
         meta = layout.encode_meta(facts, self._members, self._position, self.state_bytes, self._counts)
-        yield from self._file(layout.META_FILE, meta)
+        yield from self._encode_file(layout.META_FILE, meta)
         digest = hashlib.sha256()
         yield tar.build_header(layout.STATE_FILE, self.state_bytes, facts.created_seconds)
-        for part in stream_snapshot(self._records(), *self._position):
+        for part in stream_snapshot(self._iter_records(), *self._position):
             digest.update(part)
             yield part
         yield tar.build_padding(self.state_bytes)
         sums = layout.encode_sums(
             {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
         )
-        yield from self._file(layout.SUMS_FILE, sums)
-        yield from self._file(layout.SEALED_SUMS_FILE, self._seal.seal(sums))
+        yield from self._encode_file(layout.SUMS_FILE, sums)
+        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._seal.seal(sums))
         yield tar.END_MARKER
 
-    def _file(self, name: str, content: bytes) -> Iterator[bytes]:
+    def _encode_file(self, name: str, content: bytes) -> Iterator[bytes]:
         yield (
             tar.build_header(name, len(content), self._facts.created_seconds)
             + content

@@ -47,7 +47,7 @@ class AppendQueue:
         self._until_applied = until_applied
         self._reload = reload
         self._waiting: list[_Proposal] = []
-        self._flight: list[_Proposal] = []
+        self._in_flight: list[_Proposal] = []
         self._woken = asyncio.Event()
         self._is_stopping = False
         self.seconds = ObservationRing()
@@ -56,7 +56,7 @@ class AppendQueue:
     @property
     def is_busy(self) -> bool:
         """Return whether an append is in flight, which other nodes may see before this node applies it."""
-        return bool(self._flight)
+        return bool(self._in_flight)
 
     def add(self, command: bytes) -> asyncio.Future[int]:
         """Queue a command. The future resolves to its index once it is committed and applied on this node."""
@@ -93,8 +93,8 @@ class AppendQueue:
                 else:
                     await self._wait_or_renew()
         finally:
-            flight, waiting = self._flight, self._waiting
-            self._flight, self._waiting = [], []
+            flight, waiting = self._in_flight, self._waiting
+            self._in_flight, self._waiting = [], []
             _fail_proposals(flight, ProposalTimedOut("this node failed while a command was in flight"))
             _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
 
@@ -105,12 +105,12 @@ class AppendQueue:
             await self._lead.renew()
 
     async def _append_batch(self) -> None:
-        batch = self._flight = self._dequeue_batch()
+        batch = self._in_flight = self._dequeue_batch()
         began = asyncio.get_running_loop().time()
         first = self._copy.machine.applied_index + 1
         if batch[0].state is not None:
             await self._restore_snapshot(batch[0], batch[0].state, first)
-            self._flight = []
+            self._in_flight = []
             return
         try:
             term = 0
@@ -126,7 +126,7 @@ class AppendQueue:
                 self.seconds.observe(asyncio.get_running_loop().time() - began)
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
-        self._flight = []
+        self._in_flight = []
 
     async def _restore_snapshot(self, proposal: _Proposal, state: StoredSnapshot, at: int) -> None:
         """Commit a snapshot in place of entry `at`. Other nodes find that entry missing and load the snapshot."""

@@ -58,7 +58,7 @@ class DatabaseConnector:
         self.audible.set()
         self._address = address
         self._table = table
-        self._place = place
+        self._get_position = place
         self._folder = folder
         self._node_id = node_id
         self._name = f"strongroom {node_id}"
@@ -207,7 +207,7 @@ class DatabaseConnector:
 
     async def _verify_session(self, session: DatabaseSession) -> None:
         """Compare the database with this node's copy. Raises LocalCopyDiverged."""
-        place = self._place()
+        place = self._get_position()
         row = (await session.query(self.statements.prepare, place.index, self._node_id, self._process, LATEST_FORMAT))[
             0
         ]

@@ -60,7 +60,7 @@ class DatabaseSnapshots:
 
         The parts are protected from `clean` until `end_upload`.
         """
-        pieces = _parts(stream_snapshot(records, at, term))
+        pieces = _split_into_parts(stream_snapshot(records, at, term))
         state = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, at, term, 0)
         self._unfinished.add(state.id)
         try:
@@ -157,7 +157,7 @@ def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> 
         draft.append(records)
 
 
-def _parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
+def _split_into_parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
     """Regroup a byte stream into parts of `PART_BYTES`."""
     gathered = bytearray()
     for piece in pieces:

@@ -25,7 +25,7 @@ class ClusterConfiguration:
     """
 
     def __init__(self, place: RaftContext, raft: SyncObjRaft) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self.members = Members()
         self.progress: dict[str, FollowerProgress] = {}
@@ -42,12 +42,12 @@ class ClusterConfiguration:
     @property
     def is_voter(self) -> bool:
         """Return whether this node is a voter in its current configuration."""
-        return self._place.name in self.members.voters
+        return self._context.name in self.members.voters
 
     @property
     def is_removed(self) -> bool:
         """Return whether this node has a configuration that does not include it."""
-        return bool(self.members.voters) and self._place.name not in self.members
+        return bool(self.members.voters) and self._context.name not in self.members
 
     @property
     def is_excluded(self) -> bool:
@@ -59,7 +59,7 @@ class ClusterConfiguration:
         """
         if not self.disowned_by:
             return False
-        others = self.members.voters.keys() - {self._place.name}
+        others = self.members.voters.keys() - {self._context.name}
         return len(self.disowned_by & others) > len(others) // 2
 
     def record_not_member(self, peer: str) -> None:
@@ -68,7 +68,7 @@ class ClusterConfiguration:
         if peer in self.members.voters:
             self.disowned_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._place.events.log(RaftEvent.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
+            self._context.events.log(RaftEvent.EXCLUDED, told_by=",".join(sorted(self.disowned_by)))
 
     def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
@@ -78,31 +78,31 @@ class ClusterConfiguration:
         else:
             self.disowned_by.discard(peer)
         if was_excluded and not self.is_excluded:
-            self._place.events.log(RaftEvent.INCLUDED, told_by=peer)
+            self._context.events.log(RaftEvent.INCLUDED, told_by=peer)
 
     # Membership
 
     def adopt_latest(self) -> None:
         """Adopt the latest configuration in the log, or the state machine's if the log has none."""
-        newest = self._place.journal.latest_members
+        newest = self._context.journal.latest_members
         if newest == self._seen:
             return
         self._seen = newest
-        self._members_at, stored = (0, self._place.machine.members()) if newest is None else newest
+        self._members_at, stored = (0, self._context.machine.members()) if newest is None else newest
         members = Members() if stored is None else decode_members(stored)
         if self.rescue is not None and not self.rescue.is_superseded_by(members):
             self._members_at, members = 0, self.rescue.members
         if self._raft.is_leader:
             # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
             # that no longer contacts it.
-            deadline = now() + self._place.timings.commit_seconds_max
+            deadline = now() + self._context.timings.commit_seconds_max
             for name in set(self.progress) & set(self.members.addresses) - set(members.addresses):
                 self.leaving[name] = (self.members.addresses[name], deadline)
         for name in set(members.addresses) - set(self.members.addresses):
             self._reset_peer(name)  # it may return with an empty log, so its old match index must not count
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
-            self._place.events.log(
+            self._context.events.log(
                 RaftEvent.MEMBERS, index=self._members_at, voters=voters, learners=learners, format=members.format
             )
         self.members = members
@@ -118,8 +118,8 @@ class ClusterConfiguration:
 
         This node never acknowledged those entries and may never store them.
         """
-        if self._place.space.is_full and not self._raft.is_leader:
-            self._place.journal.discard_unwritten()
+        if self._context.space.is_full and not self._raft.is_leader:
+            self._context.journal.discard_unwritten()
             self.adopt_latest()
 
     @property
@@ -131,18 +131,18 @@ class ClusterConfiguration:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= LATEST_FORMAT and self.rescue is None:
             return None
-        known = find_common_format(self.members, self._place.name, self.connected)
-        is_decided = self._place.journal.members_index <= self._raft.commit_index
+        known = find_common_format(self.members, self._context.name, self.connected)
+        is_decided = self._context.journal.members_index <= self._raft.commit_index
         if is_decided and (self.is_recovering_quorum or known > self.members.format):
             return replace(self.members, format=known)
         return None
 
     def end_quorum_recovery(self) -> None:
         """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
-        stored = self._place.machine.members()
+        stored = self._context.machine.members()
         if self.rescue is not None and stored is not None and self.rescue.is_superseded_by(decode_members(stored)):
             self.rescue = None
-            self._place.rescued()
+            self._context.rescued()
 
     # Peers
 
@@ -167,8 +167,8 @@ class ClusterConfiguration:
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
         raft, members, moment = self._raft, self.members, now()
-        last_index = self._place.journal.last_index
-        found = [PeerStatus(self._place.name, self.is_voter, raft.is_leader, 0.0, last_index)]
+        last_index = self._context.journal.last_index
+        found = [PeerStatus(self._context.name, self.is_voter, raft.is_leader, 0.0, last_index)]
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
                 silence = moment - raft.get_last_response_time(name, moment)
@@ -179,7 +179,7 @@ class ClusterConfiguration:
         """Reset the followers' progress: acks from earlier terms are not valid in this one."""
         for peer in self.progress.values():
             peer.end_snapshot()
-        self.progress = {name: FollowerProgress(self._place.journal.last_index + 1) for name in self.progress}
+        self.progress = {name: FollowerProgress(self._context.journal.last_index + 1) for name in self.progress}
 
     def may_send(self, peer: str) -> bool:
         """Return whether entries may be sent to a peer. A removed node gets its removal only once it is committed.
@@ -204,7 +204,7 @@ class ClusterConfiguration:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         others = [progress[name].room for name in voters if name in self.connected and name in progress]
-        self.outlook = assess_outlook(len(voters), self._place.space.room, others)
+        self.outlook = assess_outlook(len(voters), self._context.space.room, others)
 
     def _reset_peer(self, name: str) -> None:
         self.leaving.pop(name, None)
@@ -217,12 +217,12 @@ class ClusterConfiguration:
         """Connect to the members, and to removed nodes that have not yet received their removal."""
         leaving = {name: address for name, (address, _) in self.leaving.items() if name not in self.members}
         addresses = {**self.members.addresses, **leaving}
-        addresses.pop(self._place.name, None)
+        addresses.pop(self._context.name, None)
         for gone in set(self.progress) - set(addresses):
             self.progress.pop(gone).end_snapshot()
         for name in sorted(addresses):
-            self.progress.setdefault(name, FollowerProgress(self._place.journal.last_index + 1))
-        voters = set(self.members.voters) - {self._place.name}
+            self.progress.setdefault(name, FollowerProgress(self._context.journal.last_index + 1))
+        voters = set(self.members.voters) - {self._context.name}
         self._raft.set_nodes(voters, set(addresses) - voters)
-        self._place.network.set_peers(addresses)
+        self._context.network.set_peers(addresses)
         self.update_disk_outlook()

@@ -37,7 +37,7 @@ class Elections:
         handover: LeadershipTransfer,
         owed: DeferredAck,
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._handover = handover
@@ -65,7 +65,7 @@ class Elections:
         A leader that other nodes still hear from is safe, because they deny the pre-vote.
         """
         self._is_leader_lost = True
-        pause = self._place.timings.compute_lost_leader_delay(self._place.random())
+        pause = self._context.timings.compute_lost_leader_delay(self._context.random())
         self._raft.election_deadline = min(self._raft.election_deadline, now() + pause)
 
     @property
@@ -75,7 +75,7 @@ class Elections:
 
     @property
     def _is_leader_fresh(self) -> bool:
-        is_recent = now() - self._leader_heard < self._place.timings.election_seconds_min
+        is_recent = now() - self._leader_heard < self._context.timings.election_seconds_min
         return self._raft.is_leader or (is_recent and not self._is_leader_lost)
 
     @property
@@ -129,7 +129,7 @@ class Elections:
             return
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
-        if self._place.space.is_full or self._place.journal.acknowledged.is_missing:
+        if self._context.space.is_full or self._context.journal.acknowledged.is_missing:
             # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
             # acknowledged entries must never be replicated.
             raft.is_successor = False
@@ -147,7 +147,7 @@ class Elections:
 
     def _start_pre_vote(self) -> None:
         """Start a pre-vote. Responses count until the next election timeout."""
-        place, term = self._place, self._raft.term
+        place, term = self._context, self._raft.term
         place.stats.heartbeats_missed += 1
         others = self._configuration.members.voters.keys() - {place.name}
         place.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
@@ -194,7 +194,7 @@ class Elections:
     def on_pre_vote_request(self, peer: str, message: wire.PreVoteRequest) -> None:
         """Grant or deny a pre-vote request."""
         self._configuration.discard_unwritten()
-        journal, events = self._place.journal, self._place.events
+        journal, events = self._context.journal, self._context.events
         if self._is_leader_fresh:
             reason = "a leader is heard"
         elif message.term <= self._raft.term:
@@ -210,7 +210,7 @@ class Elections:
         else:
             events.log(RaftEvent.PRE_VOTE_GRANTED, peer=peer, term=message.term)
             self._yield_to_candidate(peer)
-        self._place.network.send(peer, wire.PreVote(message.term, self._raft.term, not reason))
+        self._context.network.send(peer, wire.PreVote(message.term, self._raft.term, not reason))
 
     def _yield_to_candidate(self, peer: str) -> None:
         """Briefly delay this node's campaign in favor of `peer`, to avoid a split vote.
@@ -218,15 +218,15 @@ class Elections:
         If both nodes are running a pre-vote, the one with the lower ID continues.
         """
         is_asking = self._pre_votes is not None or self._is_pre_elected
-        if (is_asking and self._place.name < peer) or self._raft.is_successor:
+        if (is_asking and self._context.name < peer) or self._raft.is_successor:
             return
         self._cancel_pre_vote()
-        pause = self._place.timings.compute_pre_vote_delay(self._place.random())
+        pause = self._context.timings.compute_pre_vote_delay(self._context.random())
         self._raft.election_deadline = now() + pause
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
         """Handle a RequestVote. pysyncobj decides based on the term and the log."""
-        if (self._is_leader_fresh and not message.is_transfer) or self._place.journal.acknowledged.is_missing:
+        if (self._is_leader_fresh and not message.is_transfer) or self._context.journal.acknowledged.is_missing:
             return
         is_newer = message.term > self._raft.term
         if is_newer:
@@ -243,31 +243,31 @@ class Elections:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._unsaved_until <= now():
             self._unsaved_until = now() + RETRY_SECONDS
-            self._place.events.log(RaftEvent.UNSAVED, term=self._raft.term, reason=str(error))
+            self._context.events.log(RaftEvent.UNSAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes
 
     def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
         self._votes = set()
-        self._place.network.send(peer, wire.VoteRequest(term, last_index, last_term, self._is_transfer))
+        self._context.network.send(peer, wire.VoteRequest(term, last_index, last_term, self._is_transfer))
 
     def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
-        self._place.events.log(RaftEvent.VOTE, peer=peer, term=term)
-        self._place.network.send(peer, wire.Vote(term))
+        self._context.events.log(RaftEvent.VOTE, peer=peer, term=term)
+        self._context.network.send(peer, wire.Vote(term))
 
     def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
-        self._place.stats.elections_begun += 1
-        self._place.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
+        self._context.stats.elections_begun += 1
+        self._context.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
 
     def on_became_leader(self) -> None:
         """Record that this node won the election, and log who voted for it."""
         milliseconds = round(self._leaderless_seconds * 1000)
-        votes = ",".join(sorted({self._place.name, *self._votes}))
-        self._place.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
-        self._place.stats.elections_won += 1
+        votes = ",".join(sorted({self._context.name, *self._votes}))
+        self._context.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
+        self._context.stats.elections_won += 1
         self._led_from = now()
         self._why_lost = REASON_NO_QUORUM
 
@@ -275,8 +275,8 @@ class Elections:
         """Record that this node lost leadership, and log the reason."""
         self._handover.on_lost_leadership()
         self._led_until = now()
-        stats = self._place.stats
+        stats = self._context.stats
         stats.lead_seconds.observe(self._led_until - self._led_from)
         stats.quorums_lost += self._why_lost is REASON_NO_QUORUM
-        self._place.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
+        self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._why_lost)
         self._why_lost = REASON_NO_QUORUM

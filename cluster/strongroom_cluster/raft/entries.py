@@ -44,7 +44,7 @@ class EntryPipeline:
         reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._disks = disks
@@ -57,7 +57,7 @@ class EntryPipeline:
 
     def append(self, data: bytes, settled: RestoreCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
-        journal, term = self._place.journal, self._raft.term
+        journal, term = self._context.journal, self._raft.term
         index = journal.last_index + 1
         journal.add(data, index, term)
         self.pending[index] = _Pending(term, settled)
@@ -69,7 +69,7 @@ class EntryPipeline:
 
         After a crash, a store ahead of its journal looks corrupt.
         """
-        raft, journal, space = self._raft, self._place.journal, self._place.space
+        raft, journal, space = self._raft, self._context.journal, self._context.space
         end = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLIED_AT_ONCE)
         if end > raft.applied_index and not space.may_try(DiskConsumer.STORE, now()):
             return
@@ -95,14 +95,14 @@ class EntryPipeline:
 
     def _apply_entry(self, index: int) -> int:
         """Apply an entry and return its term. Raises StoreFull without changing anything."""
-        data, _, term = self._place.journal.entry_at(index)
+        data, _, term = self._context.journal.entry_at(index)
         is_restore = data[0] == wire.KIND_RESTORE
         if is_restore:
             self._restoration.before_apply()
-        self._place.machine.apply(index, term, data[0], data[1:])
+        self._context.machine.apply(index, term, data[0], data[1:])
         self._raft.applied_index = index
         if is_restore:
-            self._place.journal.evict_before_restore(index)
+            self._context.journal.evict_before_restore(index)
             if self._raft.is_leader:
                 # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
                 # cluster before the next round.
@@ -112,7 +112,7 @@ class EntryPipeline:
         return term
 
     def _record_apply_stats(self, entries: int, seconds: float) -> None:
-        stats = self._place.stats
+        stats = self._context.stats
         stats.applied += entries
         stats.apply_entries.observe(entries)
         stats.apply_seconds.observe(seconds)

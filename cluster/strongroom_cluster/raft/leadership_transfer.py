@@ -14,7 +14,7 @@ class LeadershipTransfer:
     """The leadership transfer in progress, if any. `successor` is its target."""
 
     def __init__(self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self.successor: str | None = None
@@ -27,13 +27,13 @@ class LeadershipTransfer:
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # A leader that is short of disk space needs a successor with plenty.
-        worst = DiskStatus.LOW if self._place.space.room is DiskStatus.PLENTY else DiskStatus.PLENTY
+        worst = DiskStatus.LOW if self._context.space.room is DiskStatus.PLENTY else DiskStatus.PLENTY
         able = sorted(name for name, peer in voters.items() if name in connected and peer.room <= worst)
         candidates = [name for name in able if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no voter is connected that could take over and has space")
         chosen = max(candidates, key=lambda name: voters[name].acked)
-        self._place.events.log(RaftEvent.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
+        self._context.events.log(RaftEvent.HANDS_OVER, peer=chosen, term=self._raft.term, reason=reason)
         self.successor = chosen
         self._began = now()
         return chosen
@@ -47,12 +47,12 @@ class LeadershipTransfer:
         if successor is None:
             return
         progress = self._configuration.progress.get(successor)
-        deadline = self._began + self._place.timings.transfer_seconds_max
+        deadline = self._began + self._context.timings.transfer_seconds_max
         if progress is None or progress.is_full or moment >= deadline:
             self.successor = None
-            self._place.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
-        elif progress.acked == self._place.journal.last_index:
-            self._place.network.send(successor, wire.TimeoutNow(self._raft.term))
+            self._context.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
+        elif progress.acked == self._context.journal.last_index:
+            self._context.network.send(successor, wire.TimeoutNow(self._raft.term))
 
     def end(self) -> None:
         """Clear the transfer in progress."""
@@ -61,4 +61,4 @@ class LeadershipTransfer:
     def on_lost_leadership(self) -> None:
         """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
-            self._place.stats.handover_seconds.observe(now() - self._began)
+            self._context.stats.handover_seconds.observe(now() - self._began)

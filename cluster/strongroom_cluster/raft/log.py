@@ -52,7 +52,7 @@ class RaftLog:
         self._ticking: asyncio.TimerHandle | None = None
         self.stats = place.stats
         self.core = RaftCore(place, self._wake)
-        self._flight = InFlightProposals(place, self.core)
+        self._proposals = InFlightProposals(place, self.core)
         self._questions = ReadIndexBatcher(place, self.core)
         self._watchers = LogNotifier()
         self._writer = JournalWriter(place, self.core)
@@ -171,7 +171,7 @@ class RaftLog:
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_seconds_max`."""
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        if self._flight.is_full or not self._is_running:
+        if self._proposals.is_full or not self._is_running:
             self.stats.refused += 1
             acknowledged.set_exception(ProposalRejected("too many proposals are in flight, or the log is closed"))
             return acknowledged
@@ -188,7 +188,7 @@ class RaftLog:
             self.stats.refused += 1
             acknowledged.set_exception(error)
             return acknowledged
-        self._flight.add(index, acknowledged)
+        self._proposals.add(index, acknowledged)
         return acknowledged
 
     async def read_index(self) -> int:
@@ -237,7 +237,7 @@ class RaftLog:
         if self._ticking is not None:
             self._ticking.cancel()
         await self._writer.finish()
-        self._flight.fail_all(ProposalTimedOut, "the node stops")
+        self._proposals.fail_all(ProposalTimedOut, "the node stops")
         self.core.withdraw()
         self._watchers.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
@@ -257,7 +257,7 @@ class RaftLog:
         index = self.core.change_members(
             change(self.core.configuration.members), lambda at: resolve_proposal(acknowledged, at)
         )
-        self._flight.add(index, acknowledged)
+        self._proposals.add(index, acknowledged)
         return await acknowledged
 
     async def restore(self, stage: bytes) -> int:
@@ -269,7 +269,7 @@ class RaftLog:
         acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
         def appended(index: int) -> None:
-            self._flight.add(index, acknowledged)
+            self._proposals.add(index, acknowledged)
 
         def failed(reason: str) -> None:
             if not acknowledged.done():
@@ -328,7 +328,7 @@ class RaftLog:
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()
             self._pump()
-            self._flight.expire(moment, is_full=self._watchers.is_full or self.core.space.is_full)
+            self._proposals.expire(moment, is_full=self._watchers.is_full or self.core.space.is_full)
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._ticking = self._loop.call_later(pause, self._tick)
 
@@ -353,10 +353,10 @@ class RaftLog:
         if failure is not None:
             if watchers.state is not LeadershipState.FAILED:
                 watchers.set_state(LeadershipState.FAILED)
-                self._flight.fail_all(ProposalOutcomeUnknown, "the log failed")
+                self._proposals.fail_all(ProposalOutcomeUnknown, "the log failed")
                 self._on_failure(failure)
             return
-        self._flight.drop_resolved()
+        self._proposals.drop_resolved()
         watchers.set_state(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
         watchers.set_disk_full(is_full=self.core.lacks_space)
         watchers.set_leader(self.core.raft.leader)

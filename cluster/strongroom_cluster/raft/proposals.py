@@ -24,7 +24,7 @@ class InFlightProposals:
     """The unresolved proposals, oldest first."""
 
     def __init__(self, place: RaftContext, core: RaftCore) -> None:
-        self._place = place
+        self._context = place
         self._core = core
         self._proposals: deque[_Proposal] = deque()
 
@@ -35,7 +35,7 @@ class InFlightProposals:
 
     def add(self, index: int, acknowledged: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first."""
-        self._proposals.append(_Proposal(now() + self._place.timings.commit_seconds_max, index, acknowledged))
+        self._proposals.append(_Proposal(now() + self._context.timings.commit_seconds_max, index, acknowledged))
 
     def drop_resolved(self) -> None:
         """Drop resolved proposals up to the first unresolved one."""
@@ -45,13 +45,13 @@ class InFlightProposals:
     def expire(self, moment: float, *, is_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         if is_full:
-            moment += self._place.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
+            moment += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
         flight = self._proposals
         while flight and (flight[0].acknowledged.done() or flight[0].deadline <= moment):
             proposal = flight.popleft()
             if not proposal.acknowledged.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.
-                self._place.stats.undecided += 1
+                self._context.stats.undecided += 1
                 self._core.abandon_proposal(proposal.at)
                 proposal.acknowledged.set_exception(ProposalTimedOut("no majority responded in time"))
 
@@ -60,7 +60,7 @@ class InFlightProposals:
         flight, self._proposals = self._proposals, deque()
         for proposal in flight:
             if not proposal.acknowledged.done():
-                self._place.stats.undecided += 1
+                self._context.stats.undecided += 1
                 proposal.acknowledged.set_exception(error(reason))
 
 

@@ -50,7 +50,7 @@ class Components:
     router: Router
     policies: PolicyStore
     identity: IdentityStore
-    rights: ACLResolver
+    acl_resolver: ACLResolver
     lockout: UserLockout
     tokens: TokenStore
     secrets: LeasedSecrets
@@ -93,15 +93,15 @@ def build_components(
     tokens = TokenStore(barrier, index, now)
     tasks = TaskStore(index)
     intents = IntentStore(barrier, index, tokens, now, require_active)
-    services = _make_services(config, metrics, mounts, policies, identity, intents, tasks, now)
+    services = _build_services(config, metrics, mounts, policies, identity, intents, tasks, now)
     plugins = PluginCatalog(barrier, services)
     router = Router(mounts, plugins.create_engine)
-    rights = ACLResolver(policies, identity)
+    acl_resolver = ACLResolver(policies, identity)
     secrets = LeasedSecrets(mounts, router)
     leases = LeaseStore(barrier, index, tokens, now, secrets)
     expiration = ExpirationWorker(leases, tokens, index, TaskRunner(tasks, secrets.run_task, now), now)
     plugins.register(
-        declare_token_type(tokens, CoreTokenSupport(mounts, router, policies, identity, rights, expiration))
+        declare_token_type(tokens, CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration))
     )
     plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
     return Components(
@@ -116,7 +116,7 @@ def build_components(
         router=router,
         policies=policies,
         identity=identity,
-        rights=rights,
+        acl_resolver=acl_resolver,
         lockout=UserLockout(now, config.user_lockout),
         tokens=tokens,
         secrets=secrets,
@@ -132,7 +132,7 @@ def build_components(
     )
 
 
-def _make_services(
+def _build_services(
     config: CoreConfig,
     metrics: Metrics,
     mounts: MountTable,

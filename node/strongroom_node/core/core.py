@@ -113,7 +113,7 @@ class Core:
         """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
         self.auditing.open()
-        self.keeper.custody.check_seal_type()
+        self.keeper.key_store.check_seal_type()
 
     async def auto_unseal(self) -> None:
         """Auto-unseal if the seal supports it, retrying in the background while the seal is unreachable.
@@ -228,15 +228,15 @@ class Core:
 
     # --- cluster events
 
-    def lost(self) -> None:
+    def on_unable_to_serve(self) -> None:
         """Seal this node because it can no longer serve: it must not continue with stale keys or data."""
         self.background.start("sealing", self.keeper.seal)
 
-    def locked_out(self) -> None:
+    def on_locked_out(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
         self.afterwards.start("opening", self._seal_and_auto_unseal)
 
-    def replaced(self) -> None:
+    def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self.parts.watchers.end_all(RESTORED)
         self.parts.router.close_engines()
@@ -286,7 +286,7 @@ class Core:
     def _get_watch_state(self) -> NodeState:
         return NodeState(self.store.log.era, self.cluster.are_reads_failing)
 
-    async def hand_over(self) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         self.parts.watchers.close(SEALED)
         await self._stop_drill()

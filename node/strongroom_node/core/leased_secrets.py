@@ -54,7 +54,7 @@ class LeasedSecrets:
         request.increment = increment
         return await resolved[1].renew(route.engine, request) or Response()
 
-    async def prolong(self, lease: Lease, expire_time: float) -> None:
+    async def extend_expiry(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
         resolved = self._find_secret_type(lease)
         if resolved is not None and resolved[1].prolong is not None:

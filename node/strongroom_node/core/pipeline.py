@@ -180,9 +180,9 @@ class Pipeline:
             raise PermissionDenied
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
-            acl, path = self._parts.rights.get_acl(entry, request.identity_policies, at_once=False), request.path
+            acl, path = self._parts.acl_resolver.get_acl(entry, request.identity_policies, at_once=False), request.path
         except PolicyNotCompiled:
-            acl, path = await self._parts.rights.load_acl(entry, request.identity_policies), request.path
+            acl, path = await self._parts.acl_resolver.load_acl(entry, request.identity_policies), request.path
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.find_spelling(declaration)
             if spelling is not None:

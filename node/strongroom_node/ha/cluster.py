@@ -67,15 +67,15 @@ class ClusterNodeInfo:
 class ClusterEvents(Protocol):
     """The callbacks through which the cluster reports events that affect this node."""
 
-    def lost(self) -> None:
+    def on_unable_to_serve(self) -> None:
         """Seal the node, because it was removed or cannot follow a key change. Called once."""
         ...
 
-    def locked_out(self) -> None:
+    def on_locked_out(self) -> None:
         """Handle a lockout: the store now has different keys, and the barrier has been sealed."""
         ...
 
-    def replaced(self) -> None:
+    def on_state_replaced(self) -> None:
         """Handle the replacement of the entire state."""
         ...
 
@@ -283,20 +283,20 @@ class RaftCluster:
         self._certificate.invalidate()
         self.admission.close()
         self.succession.on_store_replaced()
-        self._events.replaced()
+        self._events.on_state_replaced()
 
     def _lock_out(self, reason: str) -> None:
         """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
         self._is_lost = True
         _log.warning("node is locked out, the store has other keys", reason=reason)
-        self._events.locked_out()
+        self._events.on_locked_out()
 
     def _seal_node(self, reason: str) -> None:
         if not self._is_lost:
             self._is_lost = True
             _log.error("node seals itself", reason=reason)
-            self._events.lost()
+            self._events.on_unable_to_serve()
 
     async def _forward(self, header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
         """Forward a message to the active node, in a format that its version understands."""

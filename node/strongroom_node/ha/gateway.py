@@ -108,7 +108,7 @@ class Gateway:
         while True:
             if lead or not goes:
                 try:
-                    return await self._here(request, wanted, lead, deadline)
+                    return await self._handle_locally(request, wanted, lead, deadline)
                 except NotActive:
                     if _is_node_local(request):
                         raise
@@ -136,7 +136,7 @@ class Gateway:
         request.lead = min(lead, request.lead)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            return await self._here(request, RequiredIndex(), lead, deadline)
+            return await self._handle_locally(request, RequiredIndex(), lead, deadline)
         except NotActive as error:
             raise ForwardRejected("this node is not active any more") from error
 
@@ -161,7 +161,9 @@ class Gateway:
 
     # Local handling
 
-    async def _here(self, request: Request, wanted: RequiredIndex, lead: int, deadline: float) -> Response | None:
+    async def _handle_locally(
+        self, request: Request, wanted: RequiredIndex, lead: int, deadline: float
+    ) -> Response | None:
         """Handle a request locally, against state that is verified to be current.
 
         A standby obtains a read index first. The active node has all writes unless it has lost leadership, so it
@@ -287,7 +289,7 @@ class Gateway:
             return Response(raw=answer)
         self._traces.start_trace(request.id, lead)
         try:
-            answer, request.index = await self._asked({**REQUEST, TERM_FIELD: str(lead)}, payload)
+            answer, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(lead)}, payload)
             return Response(raw=answer)
         except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)
@@ -309,7 +311,9 @@ class Gateway:
             if not found:
                 raise _NothingWritten from lost
             request.written = found[-1].keys
-            response = await self._here(request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS)
+            response = await self._handle_locally(
+                request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
+            )
         except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
             raise self._record_unknown_outcome() from error
         request.index = found[-1].entry
@@ -322,11 +326,11 @@ class Gateway:
     async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         """Return the active node's response and the index of its last write. Raises CommitUnknown."""
         try:
-            return await self._asked(header, payload)
+            return await self._send_to_active(header, payload)
         except ForwardOutcomeUnknown as error:
             raise self._record_unknown_outcome() from error
 
-    async def _asked(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
+    async def _send_to_active(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         reply = await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS)
         self.forwarded += 1
         try:

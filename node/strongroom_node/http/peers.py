@@ -62,7 +62,7 @@ class PeerRequests:
         if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
             keeper = core.keeper
             return await seal_peers.handle_peer_request(
-                forwarded, keeper.custody, keeper.staged, gateway.obtain_read_index
+                forwarded, keeper.key_store, keeper.staged, gateway.obtain_read_index
             )
         if forwarded.header.get(KIND) == audit_find.PEER_REQUEST_KIND:
             return await audit_find.handle_peer_request(core, forwarded.payload)

@@ -189,7 +189,7 @@ class ServerNode:
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
-        idle_seconds = IDLE_SECONDS if await self.core.hand_over() else 0.0
+        idle_seconds = IDLE_SECONDS if await self.core.transfer_leadership() else 0.0
         draining = [listener.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds) for listener in self.listeners]
         if self.workers is not None:
             draining.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds))

@@ -40,13 +40,15 @@ def create_publishers(
         try:
             yield (
                 kind,
-                StatePublisher(kind, create_registration(kind, settings, _place(config.api_addr), environ), read),
+                StatePublisher(
+                    kind, create_registration(kind, settings, _parse_endpoint(config.api_addr), environ), read
+                ),
             )
         except ValueError as error:
             _log.error("state of the node not published", service_registration=kind, reason=str(error))
 
 
-def _place(api_addr: str) -> ServiceEndpoint:
+def _parse_endpoint(api_addr: str) -> ServiceEndpoint:
     """Parse `api_addr` into the address to publish. Raises ValueError."""
     parts = urlsplit(api_addr)
     if not parts.hostname:

@@ -37,12 +37,12 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], keeper: SealManager, metrics: Metrics) -> None:
         self._keeper = keeper
         self._metrics = metrics
-        self._stanzas = [(keeper.custody.seal, _find_active(stanzas))]  # of the seal in use and of the staged one
+        self._stanzas = [(keeper.key_store.seal, _find_active(stanzas))]  # of the seal in use and of the staged one
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
         keeper, stanza = self._keeper, _find_active(stanzas)
-        self._stanzas = [entry for entry in self._stanzas if entry[0] is keeper.custody.seal]
+        self._stanzas = [entry for entry in self._stanzas if entry[0] is keeper.key_store.seal]
         keeper.stage_seal(None)
         if any(stanza == running for _, running in self._stanzas):
             return True

@@ -93,7 +93,7 @@ def _build_settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
         validate_node_id(given.get("node_id") or kept_id),
         host,
         port,
-        _advertised(config, port),
+        _choose_advertised_address(config, port),
         parse_connection_url(given.get("connection_url", "")),
         given.get("table") or "strongroom",
         may_create=not given.get("skip_create_table", False),
@@ -101,7 +101,7 @@ def _build_settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
     )
 
 
-def _advertised(config: ServerConfig, port: int) -> str:
+def _choose_advertised_address(config: ServerConfig, port: int) -> str:
     """Return the address that peers dial: `cluster_addr`, else the host of `api_addr`, else the hostname."""
     if config.cluster_addr:
         address = extract_dial_address(config.cluster_addr)

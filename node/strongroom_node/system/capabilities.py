@@ -62,7 +62,7 @@ def _parse_paths(request: Request) -> list[str]:
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     parts = engine.parts
     identity = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
-    acl = await parts.rights.load_acl(entry, identity)
+    acl = await parts.acl_resolver.load_acl(entry, identity)
     data: dict[str, Any] = {}
     for number, path in enumerate(paths, 1):
         data[path] = _look_up_capabilities(parts, acl, path.removeprefix("/"))

@@ -55,7 +55,7 @@ async def _is_authorized(engine: "SystemEngine", request: Request) -> bool:
     caller = request.auth
     if caller is None:
         return False
-    acl = await engine.parts.rights.load_acl(caller, request.identity_policies)
+    acl = await engine.parts.acl_resolver.load_acl(caller, request.identity_policies)
     return acl.check(request.operation, request.path, request.data, 0.0, False).allowed
 
 

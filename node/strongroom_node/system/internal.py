@@ -29,7 +29,9 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     parts = engine.parts
     secret: dict[str, Any] = {}
     auth: dict[str, Any] = {}
-    acl = await parts.rights.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+    acl = (
+        await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+    )
     for path, mount in sorted(parts.mounts.all().items()):
         public = mount.config.listing_visibility == "unauth"
         if acl is None:
@@ -59,7 +61,7 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     if request.auth is None:
         raise PermissionDenied
     route = parts.router.find(prefix)
-    acl = await parts.rights.load_acl(request.auth, request.identity_policies)
+    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
     if route is None or not _is_mount_visible(acl, route.mount, prefix):
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
@@ -76,7 +78,9 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
     """Return the effective ACL of the caller's token."""
     if request.auth is None:
         raise PermissionDenied
-    return Response(data=engine.parts.rights.get_acl(request.auth, request.identity_policies).describe_resultant())
+    return Response(
+        data=engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).describe_resultant()
+    )
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:

@@ -53,7 +53,7 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
     """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
     if request.auth is None:
         raise PolicyDenied
-    decision = engine.parts.rights.get_acl(request.auth, request.identity_policies).check(
+    decision = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).check(
         Operation.LIST, path, request.data
     )
     if not (decision.allowed and decision.sudo):
@@ -68,7 +68,7 @@ async def renew_lease(engine: "SystemEngine", request: Request) -> Response | No
         increment,
         engine.parts.secrets.renew,
         engine.parts.router.get_ttl_limits,
-        engine.parts.secrets.prolong,
+        engine.parts.secrets.extend_expiry,
     )
 
 

@@ -36,7 +36,9 @@ _ERRORS = {
 
 async def list_visible_mounts(parts: Components, request: Request) -> tuple[str, ...]:
     """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
-    acl = await parts.rights.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+    acl = (
+        await parts.acl_resolver.load_acl(request.auth, request.identity_policies) if request.auth is not None else None
+    )
     return tuple(
         path
         for path, mount in sorted(parts.mounts.all().items())

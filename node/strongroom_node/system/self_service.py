@@ -16,7 +16,7 @@ async def authorize_self_service(parts: Components, request: Request) -> ACL:
         raise PermissionDenied
     if request.auth.num_uses:
         raise BadRequest(f"a token with limited uses cannot call {request.path}")
-    acl = await parts.rights.load_acl(request.auth, request.identity_policies)
+    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
     if acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY:
         raise deny_request(request)
     return acl

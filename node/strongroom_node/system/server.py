@@ -58,7 +58,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
     health: dict[str, object] = {"healthy": not unreachable_seconds}
     if unreachable_seconds:
         health["unhealthy_since"] = format_micros(micros(engine.parts.now() - unreachable_seconds))
-    backend = {"name": keeper.custody.seal.kind, "configured": True, "disabled": False, **health}
+    backend = {"name": keeper.key_store.seal.kind, "configured": True, "disabled": False, **health}
     return plain({**health, "backends": [backend], "fully_wrapped": True})
 
 

@@ -38,7 +38,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     if request.auth is None:
         raise PermissionDenied
     router = engine.parts.router
-    acl = engine.parts.rights.get_acl(request.auth, request.identity_policies)
+    acl = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     settings: dict[str, Any] = {}

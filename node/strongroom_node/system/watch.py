@@ -84,7 +84,7 @@ def _check(
         return compare_indexes(previous, dict.fromkeys(previous, _DENIED))
     policies = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
     try:
-        acl = parts.rights.get_acl(entry, policies, at_once=False)
+        acl = parts.acl_resolver.get_acl(entry, policies, at_once=False)
     except PolicyNotCompiled:
         return build_empty_result(POLICIES_CHANGED)
     current: dict[str, int | str] = {}

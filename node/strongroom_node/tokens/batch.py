@@ -71,7 +71,7 @@ def encrypt_token(key: bytes, entry: TokenEntry) -> str:
         no_default_policy=entry.no_default_policy,
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
-    body = _cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
+    body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
     token = BATCH_PREFIX + base64.urlsafe_b64encode(header + body).rstrip(b"=").decode()
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise BadRequest("the batch token would be too long; it carries too much metadata or too many policies")
@@ -94,7 +94,7 @@ def decrypt_token(key: bytes, token: str, token_key: str) -> TokenEntry | None:
         return None
     header = frame[:_HEADER_BYTES]
     try:
-        packed = _cipher(key, header).decrypt(header[-_NONCE_BYTES:], frame[_HEADER_BYTES:], _CONTEXT + header)
+        packed = _derive_cipher(key, header).decrypt(header[-_NONCE_BYTES:], frame[_HEADER_BYTES:], _CONTEXT + header)
         claims = _DECODER.decode(packed)
     except (InvalidTag, msgspec.DecodeError):
         return None
@@ -102,7 +102,7 @@ def decrypt_token(key: bytes, token: str, token_key: str) -> TokenEntry | None:
     return None if ROOT in claims.policies else _build_entry(claims, token_key)
 
 
-def _cipher(key: bytes, header: bytes) -> AESGCM:
+def _derive_cipher(key: bytes, header: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, _CONTEXT + header[1 : 1 + _SALT_BYTES], "sha256"))
 
 

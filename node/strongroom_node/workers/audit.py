@@ -42,7 +42,7 @@ class AuditForwarder:
             ticket, self._ticket = self._ticket, None
             records, self._waiting = self._waiting, []
             try:
-                for part in _parts(records):
+                for part in _split_into_messages(records):
                     await self._send(msgpack.encode(part))
             except (RecordLost, ClusterError) as error:
                 ticket.fail(RecordLost(str(error)))
@@ -51,7 +51,7 @@ class AuditForwarder:
         self._sending = None
 
 
-def _parts(records: AuditBatch) -> Iterator[AuditBatch]:
+def _split_into_messages(records: AuditBatch) -> Iterator[AuditBatch]:
     """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
     begin = size = 0
     for at, (_, record) in enumerate(records):

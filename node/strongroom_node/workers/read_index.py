@@ -26,14 +26,14 @@ class WorkerReadIndex:
         self._waiting.append(answered)
         if not self._asked and not self._is_scheduled:
             self._is_scheduled = True
-            loop.call_soon(self._next)
+            loop.call_soon(self._send_next_request)
         return await answered
 
     def on_response(self, era: int) -> None:
         """Complete the request in flight with the store's era, or fail it if `era` is -1."""
         asked, self._asked = self._asked, []
         if self._waiting:
-            self._next()
+            self._send_next_request()
         for each in asked:
             if each.done():
                 continue
@@ -42,7 +42,7 @@ class WorkerReadIndex:
             else:
                 each.set_result(era)
 
-    def _next(self) -> None:
+    def _send_next_request(self) -> None:
         self._is_scheduled = False
         self._asked, self._waiting = self._waiting, []
         if not self._send():

@@ -176,7 +176,7 @@ class BarrierKeys:
         raise RootKeyInvalid("the root key was replaced, and this node has not received the new one")
 
     def _install_keyring(self, keyring: Keyring) -> None:
-        known = self._known(keyring)
+        known = self._find_unchanged_ciphers(keyring)
         self.by_term = {t.term: known.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms}
         for term in keyring.terms:
             self.by_term[term.term].sealed = max(self.by_term[term.term].sealed, term.encryptions)
@@ -188,7 +188,7 @@ class BarrierKeys:
         start, seal = build_record_prefix(active), self.by_term[active].seal
         self.seal_record = lambda key, value: start + seal(value, key)
 
-    def _known(self, keyring: Keyring) -> dict[int, AEAD]:
+    def _find_unchanged_ciphers(self, keyring: Keyring) -> dict[int, AEAD]:
         """Return the ciphers whose keys are unchanged in `keyring`. A snapshot restore can change a term's key."""
         before = {} if self.keyring is None else {term.term: term.key for term in self.keyring.terms}
         return {term.term: self.by_term[term.term] for term in keyring.terms if before.get(term.term) == term.key}

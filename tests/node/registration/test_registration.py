@@ -108,7 +108,7 @@ async def test_an_empty_service_address_leaves_the_address_to_consul(consul):
 
 @pytest.mark.parametrize(("api_addr", "port"), [("https://name", 443), ("http://name", 80), ("https://name:82", 82)])
 def test_the_registered_port_is_the_one_that_clients_connect_to(api_addr, port):
-    assert registrations._place(api_addr).port == port
+    assert registrations._parse_endpoint(api_addr).port == port
 
 
 class Pods(FakeVault):

@@ -13,30 +13,30 @@ class DiskMonitor:
     """Records when disks fill up or recover. See `space` for the rules."""
 
     def __init__(self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._leave_at = 0.0  # earliest time to transfer leadership for lack of space
 
     def record_write_result(self, part: DiskConsumer, *, is_full: bool) -> None:
         """Record whether a write to the journal or the store failed for lack of space."""
-        if self._place.space.record_write_result(part, now(), is_full=is_full):
+        if self._context.space.record_write_result(part, now(), is_full=is_full):
             if is_full:
-                self._place.events.log(RaftEvent.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
+                self._context.events.log(RaftEvent.DISK_FULL, part=part.value, applied_index=self._raft.applied_index)
                 self._leave_at = now()
             else:
-                self._place.events.log(RaftEvent.DISK_SPACE, part=part.value)
+                self._context.events.log(RaftEvent.DISK_SPACE, part=part.value)
             self._configuration.update_disk_outlook()
 
     def record_free_space(self, free_bytes: int) -> bool:
         """Record the free space on this node and return whether its disk status changed."""
-        space = self._place.space
+        space = self._context.space
         if not space.record_free_space(free_bytes):
             return False
         if not space.is_low:
-            self._place.events.log(RaftEvent.DISK_SPACE, free_bytes=free_bytes)
+            self._context.events.log(RaftEvent.DISK_SPACE, free_bytes=free_bytes)
         else:
-            self._place.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
+            self._context.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
             self._delay_transfer()
         self._configuration.update_disk_outlook()
         return True
@@ -50,7 +50,7 @@ class DiskMonitor:
             progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
         if room is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
-        self._place.events.log(RaftEvent.PEER_ROOM, peer=peer, room=room.name.lower())
+        self._context.events.log(RaftEvent.PEER_ROOM, peer=peer, room=room.name.lower())
         self._configuration.update_disk_outlook()
 
     def should_transfer_leadership(self, moment: float) -> bool:
@@ -58,7 +58,7 @@ class DiskMonitor:
 
         After returning True, return False for `TRANSFER_RETRY_SECONDS`.
         """
-        is_due = self._place.space.room and self._configuration.outlook.can_do_without and moment >= self._leave_at
+        is_due = self._context.space.room and self._configuration.outlook.can_do_without and moment >= self._leave_at
         if is_due:
             self._leave_at = moment + TRANSFER_RETRY_SECONDS
         return bool(is_due)

@@ -16,7 +16,7 @@ class JournalWriter:
     """Performs the consensus core's journal writes and reports their completion."""
 
     def __init__(self, place: RaftContext, core: RaftCore) -> None:
-        self._place = place
+        self._context = place
         self._core = core
         self._synced_at = 0.0
         self._syncing: asyncio.Future[float] | None = None
@@ -27,12 +27,12 @@ class JournalWriter:
         work = self._core.take_next_write()
         if work is None:
             return
-        self._place.stats.sync_entries.observe(len(work.steps))
+        self._context.stats.sync_entries.observe(len(work.steps))
         began, before = now(), self._synced_at
         self._synced_at = began
-        if not self._place.pace.is_slow and began - before < PAUSE_SECONDS:
+        if not self._context.pace.is_slow and began - before < PAUSE_SECONDS:
             try:
-                self._record_sync_duration(_write_timed(self._place.journal, work))
+                self._record_sync_duration(_write_timed(self._context.journal, work))
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
@@ -41,7 +41,7 @@ class JournalWriter:
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
         loop = asyncio.get_running_loop()
-        self._syncing = loop.run_in_executor(self._executor, _write_timed, self._place.journal, work)
+        self._syncing = loop.run_in_executor(self._executor, _write_timed, self._context.journal, work)
         self._syncing.add_done_callback(self._on_sync_done)
 
     def _on_sync_done(self, syncing: asyncio.Future[float]) -> None:
@@ -54,10 +54,10 @@ class JournalWriter:
             self._core.on_synced()
 
     def _record_sync_duration(self, seconds: float) -> None:
-        self._place.pace.record_sync(seconds)
-        self._place.stats.sync_seconds.observe(seconds)
+        self._context.pace.record_sync(seconds)
+        self._context.stats.sync_seconds.observe(seconds)
         if seconds > SLOW_SYNC_SECONDS:
-            self._place.events.log(RaftEvent.DISK_SLOW, seconds=round(seconds, 3))
+            self._context.events.log(RaftEvent.DISK_SLOW, seconds=round(seconds, 3))
 
     async def finish(self) -> None:
         """Wait for the background write to complete."""

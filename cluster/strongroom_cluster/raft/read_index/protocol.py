@@ -33,7 +33,7 @@ class ReadIndexProtocol:
         asked: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._followers = followers
@@ -47,7 +47,7 @@ class ReadIndexProtocol:
 
         Call `send_requests` soon afterwards, once for all pending reads.
         """
-        deadline = now() + self._place.timings.read_seconds_max
+        deadline = now() + self._context.timings.read_seconds_max
         if self._configuration.is_removed or self._configuration.is_excluded:
             answer(None)
         elif self._raft.is_leader:
@@ -84,7 +84,7 @@ class ReadIndexProtocol:
 
         The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
         """
-        fresh = moment - 2 * self._place.timings.heartbeat_seconds
+        fresh = moment - 2 * self._context.timings.heartbeat_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
         able = [
             (self._raft.get_last_response_time(name, 0.0), name)
@@ -103,11 +103,11 @@ class ReadIndexProtocol:
     def _request_read_index(self, moment: float) -> None:
         """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
-        if self._asked.is_idle or leader is None or leader == self._place.name:
+        if self._asked.is_idle or leader is None or leader == self._context.name:
             return
-        number = self._asked.next_request_number(moment, self._place.timings.election_seconds_min)
+        number = self._asked.next_request_number(moment, self._context.timings.election_seconds_min)
         if number:
-            self._place.network.send(leader, wire.ReadRequest(self._raft.term, number))
+            self._context.network.send(leader, wire.ReadRequest(self._raft.term, number))
 
     # Messages
 
@@ -135,13 +135,13 @@ class ReadIndexProtocol:
         The request itself proves that its sender was in this term after its reads arrived. If the sender and this node
         form a quorum, no other node was leader at that time. Otherwise a heartbeat round is needed, as for local reads.
         """
-        raft, members, send = self._raft, self._configuration.members, self._place.network.send
+        raft, members, send = self._raft, self._configuration.members, self._context.network.send
         if peer not in members or not raft.is_leader or term != raft.term:
             send(peer, wire.ReadReply(raft.term, number, 0))
         elif (
             raft.is_established_leader
             and peer in members.voters
-            and self._place.name in members.voters
+            and self._context.name in members.voters
             and len(members.voters) <= _PAIR_DECIDES
         ):
             send(peer, wire.ReadReply(term, number, raft.commit_index))

@@ -27,7 +27,7 @@ class FollowerReplication:
         reads: FollowerReads,
         owed: DeferredAck,
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._elections = elections
@@ -40,15 +40,15 @@ class FollowerReplication:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
         raft = self._raft
         if term < raft.term:
-            self._place.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=number))
+            self._context.network.send(peer, wire.AppendResponse(raft.term, 0, is_success=False, round=number))
             return False
         if term > raft.term and not self._elections.enter_term(term):
             self._elections.record_leader_contact()  # the term cannot be persisted, but the leader is alive
             return False
         self._elections.record_leader_contact()
         if raft.leader != peer or term != raft.term or raft.is_leader:
-            self._place.stats.followed += 1
-            self._place.events.log(RaftEvent.FOLLOWS, peer=peer, term=term)
+            self._context.stats.followed += 1
+            self._context.events.log(RaftEvent.FOLLOWS, peer=peer, term=term)
             self._reads.schedule_retry()
         return True
 
@@ -56,7 +56,7 @@ class FollowerReplication:
         """Handle AppendEntries: append the entries that pass the consistency check."""
         if not self.accept_leader(peer, message.term, message.round):
             return
-        place, raft = self._place, self._raft
+        place, raft = self._context, self._raft
         message = self._restoration.truncate_unstaged(peer, message)
         if place.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
@@ -89,14 +89,14 @@ class FollowerReplication:
             return False
         self._elections.record_leader_contact()
         raft.postpone_election()
-        self._send_ack(peer, min(message.previous_index, self._place.journal.durable_index) + 1, message.round)
+        self._send_ack(peer, min(message.previous_index, self._context.journal.durable_index) + 1, message.round)
         return True
 
     def _acknowledge_append(self, peer: str, verified: int, message: wire.AppendEntries) -> None:
         """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
         term = self._raft.term
         self.verified = max(self.verified, (term, verified))
-        durable = self._place.journal.durable_index
+        durable = self._context.journal.durable_index
         if verified <= durable or not message.entries:
             self._send_ack(peer, min(verified, durable) + 1, message.round)
         else:
@@ -107,7 +107,7 @@ class FollowerReplication:
         if self._owed.due is None:
             return
         peer, term, verified, number = self._owed.due
-        durable = self._place.journal.durable_index
+        durable = self._context.journal.durable_index
         if term != self._raft.term or verified <= durable:
             self._owed.drop()
         if term == self._raft.term:
@@ -115,5 +115,5 @@ class FollowerReplication:
 
     def _send_ack(self, peer: str, next_index: int, number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""
-        room = self._place.space.room
-        self._place.network.send(peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, room))
+        room = self._context.space.room
+        self._context.network.send(peer, wire.AppendResponse(self._raft.term, next_index, is_success, number, room))

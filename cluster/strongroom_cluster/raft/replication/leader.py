@@ -27,7 +27,7 @@ class LeaderReplication:
         catchup: SnapshotCatchup,
         restoration: RestoreCoordinator,
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._disks = disks
@@ -45,14 +45,14 @@ class LeaderReplication:
     def is_round_due(self, moment: float) -> bool:
         """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
         last_index, commit_index = self._sent
-        if last_index != self._place.journal.last_index:
+        if last_index != self._context.journal.last_index:
             return True
-        return commit_index != self._raft.commit_index and moment >= self._sent_at + self._place.timings.tick_seconds
+        return commit_index != self._raft.commit_index and moment >= self._sent_at + self._context.timings.tick_seconds
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
         self.begin_round()
-        self._sent = (self._place.journal.last_index, self._raft.commit_index)
+        self._sent = (self._context.journal.last_index, self._raft.commit_index)
         self._sent_at = now()
         configuration = self._configuration
         for peer, progress in configuration.progress.items():
@@ -64,12 +64,12 @@ class LeaderReplication:
         """Start a new round and assign the waiting reads to it."""
         self._round += 1
         if self._raft.is_established_leader:
-            self._place.stats.read_rounds += self.reads.needs_round
+            self._context.stats.read_rounds += self.reads.needs_round
             self.reads.assign_round(self._raft.commit_index, self._round)
 
     def send_entries(self, peer: str, progress: FollowerProgress) -> None:
         """Send as many entries as the window allows, or a heartbeat if there are none."""
-        place, raft, journal = self._place, self._raft, self._place.journal
+        place, raft, journal = self._context, self._raft, self._context.journal
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
             self._catchup.send(peer, progress, self._round)
             return
@@ -91,7 +91,7 @@ class LeaderReplication:
 
     def _send_more(self, peer: str, progress: FollowerProgress) -> None:
         """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
-        journal = self._place.journal
+        journal = self._context.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
         may_send = progress.may_send and self._configuration.may_send(peer)
         if has_more and may_send and self._restoration.may_send(peer, progress.next_index):
@@ -101,11 +101,11 @@ class LeaderReplication:
 
     def on_ack(self, peer: str, message: wire.AppendResponse) -> None:
         """Handle an AppendEntries response, ignoring those from other terms."""
-        is_old = message.term != self._raft.term and self._place.corrections.term_tagged_acks
+        is_old = message.term != self._raft.term and self._context.corrections.term_tagged_acks
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or is_old or progress is None:
             return
-        if message.next_index > self._place.journal.last_index + 1:
+        if message.next_index > self._context.journal.last_index + 1:
             return
         self._record_status(peer, progress, message.round, message.room)
         if message.is_success:
@@ -128,7 +128,7 @@ class LeaderReplication:
             return False
         if message.next_index > max(progress.acked, raft.commit_index) + 1 or message.room != progress.room:
             return False
-        if progress.snapshot is not None or progress.next_index <= self._place.journal.last_index:
+        if progress.snapshot is not None or progress.next_index <= self._context.journal.last_index:
             return False
         self._advance_match_index(peer, progress, message)
         self._record_response(peer, progress, message.round)
@@ -171,6 +171,6 @@ class LeaderReplication:
         """Record the time since each other voter last responded. Called every second on the leader."""
         moment = now()
         for name in self._configuration.members.voters:
-            if name != self._place.name:
+            if name != self._context.name:
                 silence = moment - self._raft.get_last_response_time(name, moment)
-                self._place.stats.contact_seconds.observe(silence)
+                self._context.stats.contact_seconds.observe(silence)

@@ -67,7 +67,7 @@ class SnapshotCatchup:
     def __init__(
         self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: CatchupHost
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._machine = place.machine
@@ -85,22 +85,22 @@ class SnapshotCatchup:
     def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
         if progress.is_full:
-            self._ask(peer, number)
+            self._probe_disk_status(peer, number)
             return
         outgoing = progress.snapshot
         if outgoing is None:
             outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
             self._outgoing_pace[peer] = _ProgressTimer(now())
-            self._place.events.log(RaftEvent.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
+            self._context.events.log(RaftEvent.SNAPSHOT_BEGUN, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.count_round()
         self._send_parts(peer, outgoing, number)
 
-    def _ask(self, peer: str, number: int) -> None:
+    def _probe_disk_status(self, peer: str, number: int) -> None:
         """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
         index = self._machine.applied_index
-        term = self._place.journal.term_at(index) or 0
-        self._place.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
+        term = self._context.journal.term_at(index) or 0
+        self._context.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, number))
 
     def _send_parts(self, peer: str, outgoing: OutgoingSnapshot, number: int) -> None:
         reader = outgoing.reader
@@ -111,7 +111,7 @@ class SnapshotCatchup:
             size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(at, size) if size else (b"", False)
             part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, at, data, is_last, number)
-            self._place.network.send(peer, part)
+            self._context.network.send(peer, part)
             if size:
                 outgoing.sent = at + len(data)
                 outgoing.is_all_sent = is_last
@@ -125,7 +125,9 @@ class SnapshotCatchup:
         if outgoing.acknowledge(message.offset):
             pace = self._outgoing_pace[peer]
             if pace.is_due(now()):
-                self._place.events.log(RaftEvent.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now()))
+                self._context.events.log(
+                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **pace.fields(outgoing.confirmed, now())
+                )
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
 
@@ -135,9 +137,9 @@ class SnapshotCatchup:
         progress.end_snapshot()
         pace = self._outgoing_pace.pop(peer, None)
         if outgoing is not None and pace is not None and outgoing.is_all_sent:
-            self._place.stats.snapshots_sent += 1
-            self._place.stats.snapshot_send_seconds.observe(pace.seconds(now()))
-            self._place.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
+            self._context.stats.snapshots_sent += 1
+            self._context.stats.snapshot_send_seconds.observe(pace.seconds(now()))
+            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **pace.fields(outgoing.sent, now()))
 
     # Follower side
 
@@ -182,11 +184,11 @@ class SnapshotCatchup:
             pace, moment = self._incoming_pace, now()
             if pace.is_due(moment):
                 fields = pace.fields(incoming.stored, moment)
-                self._place.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
+                self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        room = self._place.space.room if self._full_until <= now() else DiskStatus.NONE
+        room = self._context.space.room if self._full_until <= now() else DiskStatus.NONE
         self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, room))
 
     def _abandon_snapshot(
@@ -198,7 +200,7 @@ class SnapshotCatchup:
         if isinstance(error, JournalFull) or is_disk_full_error(error):
             self._full_until = now() + DISK_FULL_RETRY_SECONDS
         why = str(error) or repr(error)
-        self._place.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
+        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=why)
         self._request_offset(peer, part, 0)
 
     def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
@@ -209,11 +211,11 @@ class SnapshotCatchup:
         """
         index = part.state_index
         if index > self._raft.commit_index:
-            if self._place.journal.term_at(index) != part.state_term:
+            if self._context.journal.term_at(index) != part.state_term:
                 return False
             self._raft.advance_commit_index(index)
             self._node.wake()
-        known = min(self._raft.commit_index, self._place.journal.durable_index)
+        known = min(self._raft.commit_index, self._context.journal.durable_index)
         self._send_response(peer, wire.AppendResponse(part.term, known + 1, True, part.round))
         return True
 
@@ -231,7 +233,7 @@ class SnapshotCatchup:
 
     def install_if_ready(self) -> None:
         """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
-        if self._ready is None or self._place.journal.is_writing:
+        if self._ready is None or self._context.journal.is_writing:
             return
         peer, part, incoming = self._ready
         self._ready = self._incoming = None
@@ -249,10 +251,10 @@ class SnapshotCatchup:
             self._node.fail(failure)
             return
         incoming.clear()
-        self._place.stats.snapshots_received += 1
-        self._place.stats.snapshot_receive_seconds.observe(self._incoming_pace.seconds(now()))
+        self._context.stats.snapshots_received += 1
+        self._context.stats.snapshot_receive_seconds.observe(self._incoming_pace.seconds(now()))
         fields = self._incoming_pace.fields(incoming.offset, now())
-        self._place.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
+        self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
         if part.term == self._raft.term:
             self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))
         self._node.wake()
@@ -272,4 +274,4 @@ class SnapshotCatchup:
 
     def _send_response(self, peer: str, message: wire.AppendResponse | wire.SnapshotAck) -> None:
         if message.term == self._raft.term:
-            self._place.network.send(peer, message)
+            self._context.network.send(peer, message)

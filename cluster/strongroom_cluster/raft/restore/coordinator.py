@@ -98,7 +98,7 @@ class RestoreCoordinator:
     def __init__(
         self, place: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration, node: RestoreHost
     ) -> None:
-        self._place = place
+        self._context = place
         self._raft = raft
         self._configuration = configuration
         self._stages = place.machine.stages
@@ -117,7 +117,7 @@ class RestoreCoordinator:
     @property
     def is_in_progress(self) -> bool:
         """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
-        return self._order is not None or bool(self._place.journal.restores)
+        return self._order is not None or bool(self._context.journal.restores)
 
     def begin(
         self, stage: bytes, settled: RestoreCallback, appended: Callable[[int], None], failed: Callable[[str], None]
@@ -147,7 +147,7 @@ class RestoreCoordinator:
         for peer in [peer for peer, sending in self._sending.items() if sending.stage == order.stage]:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
-            self._place.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
+            self._context.network.send(peer, wire.StageEnd(self._raft.term, order.stage))
         self.delete_unreferenced()
         order.failed(reason)
 
@@ -163,7 +163,7 @@ class RestoreCoordinator:
 
     def delete_unreferenced(self) -> None:
         """Delete the staged states that no log entry or requested restore refers to."""
-        needed = {stage for _, stage in self._place.journal.restores}
+        needed = {stage for _, stage in self._context.journal.restores}
         if self._order is not None:
             needed.add(self._order.stage)
         incoming = self._incoming
@@ -174,7 +174,7 @@ class RestoreCoordinator:
     def _advance_restore(self, order: _RestoreRequest, moment: float) -> None:
         members = self._configuration.members
         voters = set(members.voters)
-        held = {peer for peer in voters if peer == self._place.name or order.stage in self._holders.get(peer, ())}
+        held = {peer for peer in voters if peer == self._context.name or order.stage in self._holders.get(peer, ())}
         needed = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != order.term:
             self.abort("this node is no longer the leader")
@@ -187,7 +187,7 @@ class RestoreCoordinator:
             if is_worth_waiting and moment - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
                 return
             self._order = None
-            _log.info("restoring", node=self._place.name, holders=",".join(sorted(held)))
+            _log.info("restoring", node=self._context.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
             self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")
@@ -220,7 +220,7 @@ class RestoreCoordinator:
 
     def filter_sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
         """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
-        if self._place.journal.restores:
+        if self._context.journal.restores:
             for at, entry in enumerate(entries):
                 if not self.may_send(peer, entry[1]):
                     return entries[:at]
@@ -229,7 +229,7 @@ class RestoreCoordinator:
     def may_send(self, peer: str, index: int) -> bool:
         """Return whether a peer can accept the entry at `index`."""
         held = self._holders.get(peer, ())
-        return all(at != index or stage in held for at, stage in self._place.journal.restores)
+        return all(at != index or stage in held for at, stage in self._context.journal.restores)
 
     def send(self, peer: str, progress: FollowerProgress, number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
@@ -248,11 +248,11 @@ class RestoreCoordinator:
         self._send_parts(peer, sending, number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
-        if progress.snapshot is not None or progress.next_index <= self._place.journal.base_index:
+        if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
             return None  # it is receiving a snapshot, which must precede the log entries
         if now() - self._refused.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
-        wanted = [stage for _, stage in self._place.journal.restores]
+        wanted = [stage for _, stage in self._context.journal.restores]
         if self._order is not None:
             wanted.append(self._order.stage)
         held = self._holders.get(peer, ())
@@ -263,7 +263,7 @@ class RestoreCoordinator:
         while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
             data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
             part = wire.StagePart(self._raft.term, sending.stage, outgoing.sent, data, is_last, number)
-            self._place.network.send(peer, part)
+            self._context.network.send(peer, part)
             outgoing.sent += len(data)
             outgoing.is_all_sent = is_last
 
@@ -304,9 +304,9 @@ class RestoreCoordinator:
     def truncate_unstaged(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for at, (data, index, _) in enumerate(message.entries):
-            if data[0] == wire.KIND_RESTORE and index > self._place.journal.base_index:
+            if data[0] == wire.KIND_RESTORE and index > self._context.journal.base_index:
                 stage = data[1:]
-                if (index, stage) not in self._place.journal.restores and not self._stages.has(stage):
+                if (index, stage) not in self._context.journal.restores and not self._stages.has(stage):
                     self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
                     return structs.replace(message, entries=message.entries[:at])
         return message
@@ -375,13 +375,13 @@ class RestoreCoordinator:
             self._reject_stage(peer, part, incoming, error)
             return
         self._incoming = None
-        _log.info("snapshot staged", node=self._place.name, leader=peer)
+        _log.info("snapshot staged", node=self._context.name, leader=peer)
         self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
 
     def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException) -> None:
         self._incoming = None
         incoming.writer.close()
-        _log.warning("snapshot not staged", node=self._place.name, leader=peer, reason=str(error))
+        _log.warning("snapshot not staged", node=self._context.name, leader=peer, reason=str(error))
         self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
 
     def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
@@ -390,4 +390,4 @@ class RestoreCoordinator:
 
     def _send_response(self, peer: str, message: wire.StageAck) -> None:
         if message.term == self._raft.term:
-            self._place.network.send(peer, message)
+            self._context.network.send(peer, message)

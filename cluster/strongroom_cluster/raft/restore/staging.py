@@ -108,18 +108,18 @@ class StageDraft:
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         """Append records, which must be in key order. Raises StagingRejected if the disk fills up."""
-        self._look()
+        self._check_space_if_due()
         with _translate_store_full():
             self.store.append(records)
         self._since_look += sum([len(key) + len(record) for key, record in records])
 
     def put(self, changes: Iterable[Change]) -> None:
         """Write a few records in any key order. Raises StagingRejected if the disk fills up."""
-        self._look()
+        self._check_space_if_due()
         with _translate_store_full():
             self.store.apply(list(changes))
 
-    def _look(self) -> None:
+    def _check_space_if_due(self) -> None:
         if self._since_look >= _STRIDE_BYTES:
             self._since_look = 0
             self.store.sync()

@@ -53,7 +53,7 @@ class AutoUnsealer:
 
     def __init__(
         self,
-        custody: RootKeyStore,
+        key_store: RootKeyStore,
         open_barrier: Callable[[bytes], Awaitable[None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -63,7 +63,7 @@ class AutoUnsealer:
         """
         self.trouble: AutoUnsealFailure | None = None
         self.is_over = False
-        self._custody = custody
+        self._key_store = key_store
         self._open_barrier = open_barrier
         self._clock = clock
         self._background = LoopSupervisor()
@@ -81,7 +81,7 @@ class AutoUnsealer:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
                 is_done = await self._attempt_unseal()
         except (UnwrapFailed, RequestError) as error:
-            raise UnwrapFailed(f'seal "{self._custody.seal.kind}" does not open this store: {error}') from error
+            raise UnwrapFailed(f'seal "{self._key_store.seal.kind}" does not open this store: {error}') from error
         except TimeoutError:
             self._record_failure(SealUnavailable("no response yet"), _RETRY_SECONDS_FIRST)
         except (SealUnavailable, SealRefused) as error:
@@ -103,30 +103,30 @@ class AutoUnsealer:
 
     async def _attempt_unseal(self) -> bool:
         """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
-        custody = self._custody
-        custody.check_seal_type()
-        if not custody.is_initialized or not custody.barrier.is_sealed:
+        key_store = self._key_store
+        key_store.check_seal_type()
+        if not key_store.is_initialized or not key_store.barrier.is_sealed:
             return True
-        guard = await custody.resolve_active_seal()
+        guard = await key_store.resolve_active_seal()
         self._log_migration_state(guard)
-        if guard is not custody.seal:
+        if guard is not key_store.seal:
             return False
-        if not custody.seal.stores_keys:
+        if not key_store.seal.stores_keys:
             return True
         # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
-        await self._open_barrier(await custody.unwrap_root_key())
+        await self._open_barrier(await key_store.unwrap_root_key())
         return True
 
     def _log_migration_state(self, guard: Seal) -> None:
-        custody = self._custody
-        is_pending = guard is not custody.seal
+        key_store = self._key_store
+        is_pending = guard is not key_store.seal
         if is_pending == self._told_pending:
             return
         self._told_pending = is_pending
         if is_pending:
-            log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=custody.seal.kind)
-        elif custody.old_seal is not None:
-            log.info("seal migration is done, the disabled seal can be taken away", disabled=custody.old_seal.kind)
+            log.warning("seal migration is pending, unseal with -migrate", before=guard.kind, after=key_store.seal.kind)
+        elif key_store.old_seal is not None:
+            log.info("seal migration is done, the disabled seal can be taken away", disabled=key_store.old_seal.kind)
 
     async def _retry_unseal(self, pause: Sleep) -> None:
         wait = _RETRY_SECONDS_FIRST
@@ -147,7 +147,7 @@ class AutoUnsealer:
         now = self._clock()
         since = now if self.trouble is None else self.trouble.since
         self.trouble = AutoUnsealFailure(str(error), since, now + wait)
-        seal = self._custody.seal
+        seal = self._key_store.seal
         fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": wait}
         if isinstance(error, SealUnavailable):
             log.warning("seal unavailable", **fields)

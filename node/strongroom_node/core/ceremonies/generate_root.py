@@ -24,11 +24,11 @@ class GenerateRoot:
 
     def __init__(
         self,
-        custody: RootKeyStore,
+        key_store: RootKeyStore,
         make_token: Callable[[], Awaitable[str]],
         discard_token: Callable[[str], Awaitable[None]],
     ) -> None:
-        self._custody = custody
+        self._key_store = key_store
         self._make_token = make_token
         self._discard_token = discard_token
         self._attempt: RootGeneration | None = None
@@ -47,7 +47,7 @@ class GenerateRoot:
             "nonce": "" if attempt is None else attempt.nonce,
             "started": attempt is not None,
             "progress": 0 if attempt is None else len(attempt.given),
-            "required": self._custody.read_share_plan().threshold,
+            "required": self._key_store.read_share_plan().threshold,
             "complete": False,
             "encoded_token": "",
             "encoded_root_token": "",
@@ -73,13 +73,13 @@ class GenerateRoot:
                 fingerprint = parse_recipient(body.pgp_key).fingerprint
         pgp_key = "" if otp else body.pgp_key
         attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_entitled)
-        await self._custody.run_exclusive(lambda: self._start_attempt(attempt))
+        await self._key_store.run_exclusive(lambda: self._start_attempt(attempt))
         return self.get_status(generated_otp)
 
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._custody.run_exclusive(lambda: self._cancel_attempt(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._cancel_attempt(is_entitled=is_entitled))
 
     async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
@@ -87,7 +87,7 @@ class GenerateRoot:
         After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
         are kept if they are fewer than the threshold.
         """
-        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
     async def _start_attempt(self, attempt: RootGeneration) -> None:
         self._require_unsealed()
@@ -108,7 +108,7 @@ class GenerateRoot:
             attempt = self._attempt
             if attempt is None:
                 raise CeremonyRejected("no root generation in progress")
-            authority = self._custody.read_share_plan()
+            authority = self._key_store.read_share_plan()
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             shares = attempt.offer(nonce, share, authority.threshold, is_vouched=is_entitled)
@@ -117,13 +117,13 @@ class GenerateRoot:
         with translate_errors("failed to compute root key: "):
             key = combine_shares(shares, authority.threshold)
         with translate_errors("root generation aborted: "):
-            await self._custody.authenticate_offline(key)
+            await self._key_store.authenticate_offline(key)
         response = self._build_response(attempt, authority.threshold, await self._create_encoded_token(attempt))
         self.reset()
         return response
 
     def _build_response(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
-        required = self._custody.read_share_plan().threshold
+        required = self._key_store.read_share_plan().threshold
         return {
             "nonce": attempt.nonce,
             "started": True,
@@ -151,4 +151,4 @@ class GenerateRoot:
 
     def _require_unsealed(self) -> None:
         with translate_errors():
-            self._custody.barrier.require_unsealed()
+            self._key_store.barrier.require_unsealed()

@@ -69,14 +69,14 @@ class InitKeys:
         return _NO_ROOT_TOKEN.format(cause=cause, advice=advice if self.shares else _START_OVER)
 
 
-async def validate_init(body: InitBody, custody: RootKeyStore) -> InitRequest:
+async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
     """Validate a request. Raises BadRequest with Vault's messages, in Vault's order."""
-    seal = custody.seal
+    seal = key_store.seal
     if seal.stores_keys:
         body, warnings = _apply_to_recovery_keys(body, seal.kind)
     elif misplaced := [name for name in _RECOVERY_FIELDS.values() if getattr(body, name)]:
         raise BadRequest(f"parameters {','.join(misplaced)} not applicable to seal type {seal.kind}")
-    if custody.is_initialized:
+    if key_store.is_initialized:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
         plan = SharePlan(body.recovery_shares, body.recovery_threshold)
@@ -108,28 +108,28 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
     return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided)),)
 
 
-async def generate_keys(order: InitRequest, custody: RootKeyStore) -> InitKeys:
+async def generate_keys(order: InitRequest, key_store: RootKeyStore) -> InitKeys:
     """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
     Everything that can fail happens before the commit: a store whose shares were never returned would be lost.
     """
-    root_key = custody.generate_key()
-    held_key = custody.generate_key()
+    root_key = key_store.generate_key()
+    held_key = key_store.generate_key()
     has_shares = order.plan != NO_PLAN
-    shares = split_key(held_key, order.plan, custody.entropy) if has_shares else []
+    shares = split_key(held_key, order.plan, key_store.entropy) if has_shares else []
     encrypted_shares = await encrypt_shares(shares, order.recipients)
-    kind = custody.seal.kind
+    kind = key_store.seal.kind
     with translate_errors():
-        if custody.seal.stores_keys:
-            records = await custody.build_root_records(root_key, None)
-            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(SharePlan(1, 1), kind)
+        if key_store.seal.stores_keys:
+            records = await key_store.build_root_records(root_key, None)
+            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(SharePlan(1, 1), kind)
             if has_shares:
-                records |= await custody.build_recovery_records(custody.seal, held_key, order.plan, root_key)
+                records |= await key_store.build_recovery_records(key_store.seal, held_key, order.plan, root_key)
         else:
-            records = await custody.build_root_records(root_key, held_key)
-            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(order.plan, kind)
-        await custody.barrier.keyring.initialize(root_key, records)
-    return InitKeys(root_key, tuple(encrypted_shares), custody.seal.stores_keys)
+            records = await key_store.build_root_records(root_key, held_key)
+            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(order.plan, kind)
+        await key_store.barrier.keyring.initialize(root_key, records)
+    return InitKeys(root_key, tuple(encrypted_shares), key_store.seal.stores_keys)
 
 
 def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:

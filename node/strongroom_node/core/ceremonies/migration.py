@@ -24,26 +24,26 @@ log = structlog.get_logger("core")
 class SealMigration:
     """The migration in progress on this node. It holds no secrets: prepared records are already wrapped."""
 
-    def __init__(self, custody: RootKeyStore) -> None:
-        self._custody = custody
+    def __init__(self, key_store: RootKeyStore) -> None:
+        self._key_store = key_store
         self._records: Mapping[str, bytes | None] | None = None
         self._replaces: bytes | None = None
 
     @property
     def is_pending(self) -> bool:
         """Return whether the stored keys are still wrapped by a seal other than the configured one."""
-        return self._custody.active_seal is not self._custody.seal
+        return self._key_store.active_seal is not self._key_store.seal
 
     async def check_share(self, *, migrate: bool) -> bool:
         """Return whether a share counts toward a migration. Raises Vault's BadRequest if `migrate` is wrong."""
         with translate_errors():
-            self._custody.check_seal_type()
-            await self._custody.resolve_active_seal()
+            self._key_store.check_seal_type()
+            await self._key_store.resolve_active_seal()
         if self.is_pending:
             if not migrate:
                 raise BadRequest("migrate option not provided and seal migration is pending")
             return True
-        if migrate and self._custody.old_seal is None:
+        if migrate and self._key_store.old_seal is None:
             raise BadRequest("can't perform a seal migration, no migration seal found")
         return False  # the migration is already done, perhaps by another node
 
@@ -52,30 +52,30 @@ class SealMigration:
 
         Raises Unavailable or BadRequest, in which case nothing has changed.
         """
-        custody = self._custody
+        key_store = self._key_store
         with translate_errors("the new seal failed to wrap the keys: "):
-            records = await custody.build_seal_records(custody.seal, root_key, held_key)
-        self._records, self._replaces = records, custody.barrier.get_plain(ROOT_KEY_PATH)
+            records = await key_store.build_seal_records(key_store.seal, root_key, held_key)
+        self._records, self._replaces = records, key_store.barrier.get_plain(ROOT_KEY_PATH)
 
     async def commit(self) -> None:
         """Write the prepared records, if any. A standby keeps them until it can write.
 
         Call with the barrier unsealed: only then is the root key known to be correct.
         """
-        custody = self._custody
+        key_store = self._key_store
         if self._records is None:
             return
-        if custody.barrier.get_plain(ROOT_KEY_PATH) != self._replaces:  # another node has migrated, or rekeyed
+        if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._replaces:  # another node has migrated, or rekeyed
             self.reset()
             return
-        before = custody.active_seal.kind
+        before = key_store.active_seal.kind
         try:
-            await custody.barrier.put_plain(self._records)
+            await key_store.barrier.put_plain(self._records)
         except NotActive:
             log.info("seal migration is left to the active node")
             return
         self.reset()
-        log.info("seal migrated", before=before, after=custody.seal.kind)
+        log.info("seal migrated", before=before, after=key_store.seal.kind)
 
     def reset(self) -> None:
         """Drop the prepared records."""

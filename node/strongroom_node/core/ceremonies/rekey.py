@@ -38,9 +38,9 @@ class Rekey:
     `succeed` is called before a new root key takes effect.
     """
 
-    def __init__(self, custody: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
+    def __init__(self, key_store: RootKeyStore, succeed: OnRootKeyChange, *, is_recovery: bool) -> None:
         self._succeed = succeed
-        self._custody = custody
+        self._key_store = key_store
         self._is_recovery = is_recovery
         self._progress: RekeyProgress | None = None
         self._backup = "recovery-keys" if is_recovery else "unseal-keys"
@@ -62,7 +62,7 @@ class Rekey:
             "t": order.plan.threshold,
             "n": order.plan.shares,
             "progress": 0 if progress is None else len(progress.given),
-            "required": self._custody.read_share_plan().threshold,
+            "required": self._key_store.read_share_plan().threshold,
             "pgp_fingerprints": list(order.pgp_fingerprints) or None,
             "backup": order.has_backup,
             "verification_required": order.is_verified,
@@ -83,7 +83,7 @@ class Rekey:
             raise BadRequest("incorrect number of PGP keys for rekey")
         require_replaceable(self._progress, "rekey", is_entitled=is_entitled)
         order = await self._validate_request(body)
-        await self._custody.run_exclusive(
+        await self._key_store.run_exclusive(
             lambda: self._start_rekey(RekeyProgress(order, random_uuid(), is_guarded=is_entitled))
         )
         return self.get_status()
@@ -91,7 +91,7 @@ class Rekey:
     async def cancel(self, *, is_entitled: bool = False) -> None:
         """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
         self._require_unsealed()
-        await self._custody.run_exclusive(lambda: self._cancel_rekey(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._cancel_rekey(is_entitled=is_entitled))
 
     async def submit_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
@@ -99,7 +99,7 @@ class Rekey:
         Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
         kept if they are fewer than the threshold.
         """
-        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
+        return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce, is_entitled=is_entitled))
 
     async def submit_verification_share(self, share: bytes, nonce: str, *, is_entitled: bool = False) -> dict[str, Any]:
         """Submit one new share. The last one puts the new key into effect. A wrong set restarts the verification.
@@ -107,7 +107,7 @@ class Rekey:
         The restart uses a new nonce, unless the rekey was started with a token: unauthenticated clients could otherwise
         keep changing the nonce.
         """
-        return await self._custody.run_exclusive(
+        return await self._key_store.run_exclusive(
             lambda: self._submit_verification_share(share, nonce, is_entitled=is_entitled)
         )
 
@@ -128,13 +128,13 @@ class Rekey:
     async def restart_verification(self, *, is_entitled: bool = False) -> dict[str, Any]:
         """Discard the new shares submitted so far, and return the status with a new nonce. Raises like `cancel`."""
         self._require_unsealed()
-        await self._custody.run_exclusive(lambda: self._restart_verification(is_entitled=is_entitled))
+        await self._key_store.run_exclusive(lambda: self._restart_verification(is_entitled=is_entitled))
         return self.get_verification_status()
 
     def read_backup(self) -> dict[str, Any]:
         """Return the encrypted shares of the last rekey with a backup. Raises BadRequest if there are none."""
         with translate_errors():
-            record = self._custody.barrier.view(BACKUP_PREFIX).get(self._backup)
+            record = self._key_store.barrier.view(BACKUP_PREFIX).get(self._backup)
         if record is None:
             raise BadRequest("no backed-up keys found")
         backup = codec.unpack(record)
@@ -147,7 +147,7 @@ class Rekey:
     async def delete_backup(self) -> None:
         """Delete the encrypted shares, if there are any."""
         with translate_errors():
-            with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
+            with self._key_store.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.delete(self._backup)
             await tx.commit()
 
@@ -173,7 +173,7 @@ class Rekey:
         with translate_errors():
             check_share(share)
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
-            authority = self._custody.read_share_plan()
+            authority = self._key_store.read_share_plan()
             if authority == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             word = "rekey" if self._is_recovery else "generation"
@@ -206,7 +206,7 @@ class Rekey:
     async def _validate_request(self, body: RekeyBody) -> RekeyParameters:
         plan = SharePlan(body.secret_shares, body.secret_threshold)
         with translate_errors():
-            if self._custody.seal.stores_keys and not self._is_recovery:
+            if self._key_store.seal.stores_keys and not self._is_recovery:
                 # the new root key goes only to the seal, so there are no shares
                 plan = SharePlan(1, 1)
                 if body.pgp_keys:
@@ -226,19 +226,19 @@ class Rekey:
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
         """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
-        custody = self._custody
+        key_store = self._key_store
         with translate_errors(f"failed to compute {'recovery' if self._is_recovery else 'root'} key: "):
             key = combine_shares(shares, threshold)
-        failed = "recovery key verification failed" if custody.seal.stores_keys else "failed to read root key"
+        failed = "recovery key verification failed" if key_store.seal.stores_keys else "failed to read root key"
         with translate_errors(f"{failed}: "):
-            await custody.authenticate(key)
+            await key_store.authenticate(key)
 
     async def _generate_new_key(self, progress: RekeyProgress) -> dict[str, Any]:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
-        custody, order = self._custody, progress.order
-        new_key = custody.generate_key()
-        hands_out = self._is_recovery or not custody.seal.stores_keys
-        shares = split_key(new_key, order.plan, custody.entropy) if hands_out else []
+        key_store, order = self._key_store, progress.order
+        new_key = key_store.generate_key()
+        hands_out = self._is_recovery or not key_store.seal.stores_keys
+        shares = split_key(new_key, order.plan, key_store.entropy) if hands_out else []
         with translate_errors():
             recipients = await parse_recipients(order.pgp_keys, order.plan.shares)
             encrypted_shares = await encrypt_shares(shares, recipients)
@@ -261,26 +261,26 @@ class Rekey:
 
     async def _commit_new_key(self, new_key: bytes, plan: SharePlan) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
-        custody = self._custody
-        if custody.active_seal is not custody.seal:  # the new keys would be wrapped by the wrong seal
+        key_store = self._key_store
+        if key_store.active_seal is not key_store.seal:  # the new keys would be wrapped by the wrong seal
             raise BadRequest("the active node is configured with another seal than the stored keys are under")
         with translate_errors():
             if self._is_recovery:
-                records = await custody.build_recovery_records(
-                    custody.seal, new_key, plan, custody.barrier.keys.root_key()
+                records = await key_store.build_recovery_records(
+                    key_store.seal, new_key, plan, key_store.barrier.keys.root_key()
                 )
-                await custody.barrier.put_plain(records)
+                await key_store.barrier.put_plain(records)
                 return
-            root_key = custody.generate_key()
-            records = await custody.build_root_records(root_key, None if custody.seal.stores_keys else new_key)
-            records[SEAL_CONFIG_PATH] = custody.encode_share_plan(plan, custody.seal.kind)
-            records |= await custody.rebuild_verifier(root_key)
-            await custody.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
+            root_key = key_store.generate_key()
+            records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
+            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(plan, key_store.seal.kind)
+            records |= await key_store.rebuild_verifier(root_key)
+            await key_store.barrier.keyring.rekey(root_key, records, await self._succeed(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
         keys = group_by_fingerprint(progress.order.pgp_fingerprints, encrypted_shares)
         with translate_errors():
-            with self._custody.barrier.view(BACKUP_PREFIX).transaction() as tx:
+            with self._key_store.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup, codec.pack({"nonce": progress.nonce, "keys": keys}))
             await tx.commit()
 
@@ -291,7 +291,7 @@ class Rekey:
 
     def _require_unsealed(self) -> None:
         with translate_errors():
-            self._custody.barrier.require_unsealed()
+            self._key_store.barrier.require_unsealed()
 
 
 def require_replaceable(under_way: RekeyProgress | RootGeneration | None, name: str, *, is_entitled: bool) -> None:

@@ -57,8 +57,8 @@ class _Attempt:
 class SealChange:
     """Runs at most one attempt at a time, on the active node. `peers` returns the other nodes by their ids."""
 
-    def __init__(self, custody: RootKeyStore, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
-        self._custody = custody
+    def __init__(self, key_store: RootKeyStore, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
+        self._key_store = key_store
         self._staged = staged
         self._peers = peers
         self._attempt: _Attempt | None = None
@@ -76,9 +76,9 @@ class SealChange:
             "started": attempt is not None,
             "nonce": "" if attempt is None else attempt.nonce,
             "progress": 0 if attempt is None else len(attempt.shares),
-            "required": self._custody.read_share_plan().threshold,
+            "required": self._key_store.read_share_plan().threshold,
             "complete": False,
-            "seal_type": self._custody.seal.kind,
+            "seal_type": self._key_store.seal.kind,
             "new_seal_type": "" if staged is None else staged.kind,
             "new_seal": repr(staged).strip("<>") if staged is not None and staged.stores_keys else "",
             "skip_nodes": [] if attempt is None else sorted(attempt.skip_nodes),
@@ -89,7 +89,7 @@ class SealChange:
 
         Raises BadRequest or Unavailable.
         """
-        return await self._custody.run_exclusive(lambda: self._start(frozenset(skip_nodes)))
+        return await self._key_store.run_exclusive(lambda: self._start(frozenset(skip_nodes)))
 
     async def cancel(self) -> None:
         """Cancel the attempt, if there is one."""
@@ -97,14 +97,14 @@ class SealChange:
         async def step() -> None:
             self.reset()
 
-        await self._custody.run_exclusive(step)
+        await self._key_store.run_exclusive(step)
 
     async def submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
         """Submit one share, and return the status with warnings. The last share changes the seal.
 
         Raises BadRequest or Unavailable; if that happens at the last share, all shares must be submitted again.
         """
-        return await self._custody.run_exclusive(lambda: self._submit_share(share, nonce))
+        return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce))
 
     async def _start(self, skip_nodes: frozenset[str]) -> dict[str, Any]:
         seal = self._staged.seal
@@ -112,7 +112,7 @@ class SealChange:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
             raise BadRequest(_NOTHING_STAGED)
-        if self._custody.read_share_plan() == NO_PLAN:
+        if self._key_store.read_share_plan() == NO_PLAN:
             raise BadRequest("the cluster was initialized without recovery keys, so nothing can authorize this")
         if unknown := skip_nodes - self._peers().keys():
             raise BadRequest(f"skip_nodes: {min(unknown)!r} is not the id of a standby node")
@@ -120,7 +120,7 @@ class SealChange:
         await self._check_nodes(attempt)
         self._require_staged(attempt)
         self._attempt = attempt
-        log.info("seal change started", before=self._custody.seal.kind, after=seal.kind, seal=repr(seal))
+        log.info("seal change started", before=self._key_store.seal.kind, after=seal.kind, seal=repr(seal))
         return self.get_status()
 
     async def _submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
@@ -129,7 +129,7 @@ class SealChange:
             raise BadRequest(_NOT_STARTED)
         if nonce != attempt.nonce:
             raise BadRequest("incorrect nonce supplied for this seal change")
-        threshold = self._custody.read_share_plan().threshold
+        threshold = self._key_store.read_share_plan().threshold
         with translate_errors("invalid key: "):
             check_share_length(share, threshold)
         if attempt.shares.has(share):
@@ -147,13 +147,13 @@ class SealChange:
 
     async def _commit_change(self, attempt: _Attempt, held_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
-        custody, barrier = self._custody, self._custody.barrier
+        key_store, barrier = self._key_store, self._key_store.barrier
         replaced = self._read_wrapped_keys()
         with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
-            await custody.authenticate_offline(held_key)
+            await key_store.authenticate_offline(held_key)
         try:
-            records = await custody.build_seal_records(attempt.seal, root_key, held_key)
+            records = await key_store.build_seal_records(attempt.seal, root_key, held_key)
         except SealError as error:
             raise _translate_seal_error(error) from error
         await self._check_nodes(attempt)
@@ -163,7 +163,7 @@ class SealChange:
             if self._read_wrapped_keys() != replaced or not barrier.keys.is_root_key(root_key):
                 raise Unavailable("the stored keys were replaced concurrently, so the seal was not changed")
             await barrier.put_plain(records)
-        log.info("seal changed", before=custody.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
+        log.info("seal changed", before=key_store.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
         self.reset()
         await self._staged.adopt(attempt.seal)
 
@@ -196,7 +196,7 @@ class SealChange:
             raise BadRequest("the configuration was reloaded during the seal change: start the seal change again")
 
     def _read_wrapped_keys(self) -> list[bytes | None]:
-        return [self._custody.barrier.get_plain(path) for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)]
+        return [self._key_store.barrier.get_plain(path) for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)]
 
 
 def _translate_seal_error(error: SealError) -> Unavailable:

@@ -81,7 +81,7 @@ class SealManager:
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
         nodes.
         """
-        self.custody = RootKeyStore(barrier, seal, old_seal)
+        self.key_store = RootKeyStore(barrier, seal, old_seal)
         self._barrier = barrier
         self._make_root_token = make_root_token
         self._on_unsealed = on_unsealed
@@ -89,8 +89,8 @@ class SealManager:
         self._before_init = before_init
         self._facts = facts
         self._clock = clock
-        self._migration = SealMigration(self.custody)
-        self._unsealing = ShareUnsealer(self.custody, self._migration)
+        self._migration = SealMigration(self.key_store)
+        self._unsealing = ShareUnsealer(self.key_store, self._migration)
         self.asks_to_join = False
         """Whether this node is trying to join a cluster."""
         self._has_seal = asyncio.Event()
@@ -99,17 +99,17 @@ class SealManager:
         self._staging = LoopSupervisor()  # runs until the node stops
         self._watching = LoopSupervisor()  # runs while the node is unsealed
         self.watch = SealHealthMonitor(seal, self.maintain_seal, clock)
-        self.opening = AutoUnsealer(self.custody, self._auto_unseal, clock)
-        self.rekey = Rekey(self.custody, succeed, is_recovery=False)
-        self.rekey_recovery = Rekey(self.custody, build_no_records, is_recovery=True)
-        self.generate_root = GenerateRoot(self.custody, make_root_token, discard_root_token)
-        self.staged = StagedSeal(self.custody, self._use_seal)
-        self.seal_change = SealChange(self.custody, self.staged, peers)
+        self.opening = AutoUnsealer(self.key_store, self._auto_unseal, clock)
+        self.rekey = Rekey(self.key_store, succeed, is_recovery=False)
+        self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
+        self.generate_root = GenerateRoot(self.key_store, make_root_token, discard_root_token)
+        self.staged = StagedSeal(self.key_store, self._use_seal)
+        self.seal_change = SealChange(self.key_store, self.staged, peers)
 
     @property
     def is_initialized(self) -> bool:
         """Return whether this node has keys, or has been invited to an initialized cluster."""
-        return self.custody.is_initialized or self._unsealing.is_invited
+        return self.key_store.is_initialized or self._unsealing.is_invited
 
     @property
     def is_sealed(self) -> bool:
@@ -119,14 +119,14 @@ class SealManager:
     @property
     def has_recovery_keys(self) -> bool:
         """Return whether the seal is an auto-unseal seal, for which operators hold recovery keys."""
-        return self.custody.seal.stores_keys
+        return self.key_store.seal.stores_keys
 
     async def start(self, pause: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Auto-unseal at startup if the seal supports it, retrying in the background while it is unreachable.
 
         Raises what `AutoUnsealer.start` raises.
         """
-        for seal in (self.custody.seal, self.custody.old_seal):
+        for seal in (self.key_store.seal, self.key_store.old_seal):
             if seal is not None:
                 self._seals_work.start("seal", seal.run)
         self._staging.start("staged seal", self.staged.run)
@@ -150,18 +150,18 @@ class SealManager:
 
         A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
         """
-        await self.custody.run_exclusive(self._maintain_seal)
+        await self.key_store.run_exclusive(self._maintain_seal)
 
     async def maintain_seal_when_elected(self) -> None:
         """Run `maintain_seal` on a node that became active. If the seal fails, the health monitor retries later."""
         try:
             await self.maintain_seal()
         except SealError as error:
-            log.warning("stored keys were not wrapped anew", kind=self.custody.seal.kind, reason=str(error))
+            log.warning("stored keys were not wrapped anew", kind=self.key_store.seal.kind, reason=str(error))
 
     async def initialize(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
-        return await self.custody.run_exclusive(lambda: self._initialize_cluster(body))
+        return await self.key_store.run_exclusive(lambda: self._initialize_cluster(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
         """Submit one share or reset the progress, and return the seal status. Raises BadRequest for wrong shares."""
@@ -177,7 +177,7 @@ class SealManager:
         if self.asks_to_join and not self.is_initialized:
             await self._wait_for_invitation()
         is_duplicate = self._unsealing.has_share(share)
-        taking = self.custody.run_exclusive(lambda: self._take_share(share, migrate=body.migrate))
+        taking = self.key_store.run_exclusive(lambda: self._take_share(share, migrate=body.migrate))
         limit = JOIN_TIMEOUT_SECONDS if self._unsealing.is_invited else None
         try:
             async with asyncio.timeout(limit) as waiting:
@@ -193,37 +193,37 @@ class SealManager:
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
         SealUnavailable.
         """
-        await self.custody.run_exclusive(lambda: self._accept_invitation(newcomer))
+        await self.key_store.run_exclusive(lambda: self._accept_invitation(newcomer))
 
     async def seal(self) -> None:
         """Seal the barrier and discard all keys and ceremonies. Does nothing if the node is already sealed."""
-        await self.custody.run_exclusive(self._seal_if_unsealed)
+        await self.key_store.run_exclusive(self._seal_if_unsealed)
 
     async def stop_auto_unseal(self) -> None:
         """Stop auto-unseal, and wait for an attempt in progress to finish."""
         await self.opening.stop()
         self._unsealing.cancel_join()
-        await self.custody.run_exclusive(_do_nothing)
+        await self.key_store.run_exclusive(_do_nothing)
 
     async def seal_after_key_change(self) -> None:
         """Finish sealing after the store was replaced by one with different keys. The barrier is already sealed.
 
         An auto-unseal seal then unseals the new store. Raises what `AutoUnsealer.start` raises.
         """
-        await self.custody.run_exclusive(self._seal_barrier)
+        await self.key_store.run_exclusive(self._seal_barrier)
         await self.opening.start()
 
     async def stop(self) -> None:
         """Seal at shutdown, without calling `on_sealing`: the core does its own cleanup."""
         await self.opening.stop()
         await self._staging.stop()
-        await self.custody.run_exclusive(self._shut_down)
+        await self.key_store.run_exclusive(self._shut_down)
 
     def get_seal_status(self) -> dict[str, Any]:
         """Return Vault's seal status, which is available in every state."""
         facts = self._facts()
         status: dict[str, Any] = {
-            "type": self.custody.seal.kind,
+            "type": self.key_store.seal.kind,
             "initialized": self.is_initialized,
             "sealed": self.is_sealed,
             **self._unsealing.get_status(),
@@ -252,11 +252,11 @@ class SealManager:
     async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
         if self._unsealing.is_invited:
             raise BadRequest("Vault is already initialized")
-        order = await validate_init(body, self.custody)
+        order = await validate_init(body, self.key_store)
         await self._before_init()
-        keys = await generate_keys(order, self.custody)
+        keys = await generate_keys(order, self.key_store)
         self._has_seal.set()
-        log.info("initialized", seal=self.custody.seal.kind, shares=order.plan.shares)
+        log.info("initialized", seal=self.key_store.seal.kind, shares=order.plan.shares)
         token, warnings = "", list(order.warnings)
         try:
             await self._unseal_barrier(keys.root_key)
@@ -267,7 +267,7 @@ class SealManager:
             warnings.append(keys.explain_missing_token(str(error) or type(error).__name__))
         if token and order.root_recipient is not None:
             token = base64.b64encode(order.root_recipient.encrypt(token.encode())).decode()
-        if not self.custody.seal.stores_keys and not self.is_sealed:
+        if not self.key_store.seal.stores_keys and not self.is_sealed:
             await self._seal_barrier()
         return keys.build_response(token, warnings)
 
@@ -286,7 +286,7 @@ class SealManager:
             if self.is_sealed and not self.opening.is_over:
                 await self._unseal_barrier(root_key)
 
-        await self.custody.run_exclusive(step)
+        await self.key_store.run_exclusive(step)
 
     async def _maintain_seal(self) -> None:
         if not self.is_sealed:
@@ -303,7 +303,7 @@ class SealManager:
             # A rekey was planned for the other kind of shares: it would leave one unseal key, or hand out useless keys.
             self.rekey.reset()
             self.rekey_recovery.reset()
-        self.custody.use_seal(seal)
+        self.key_store.use_seal(seal)
         self.seal_change.reset()
         await self._watching.stop()
         await self._seals_work.stop()
@@ -353,7 +353,7 @@ class SealManager:
 
     async def _rewrap_keys(self) -> None:
         """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
-        records = await self.custody.build_rewrapped_records()
+        records = await self.key_store.build_rewrapped_records()
         if records:
             try:
                 await self._barrier.put_plain(records)

@@ -60,24 +60,24 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
 
 
 async def handle_peer_request(
-    request: ForwardedRequest, custody: RootKeyStore, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
+    request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal, catch_up: Callable[[], Awaitable[object]]
 ) -> ForwardedResponse:
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
         if request.header[KIND] == CHECK:
-            reason = await _check_seal(request, custody, staged)
+            reason = await _check_seal(request, key_store, staged)
         else:
             await catch_up()
             await staged.adopt_if_current()
-            reason = "" if await custody.is_wrapped_by(custody.seal) else "its seal does not unwrap the stored keys"
+            reason = "" if await key_store.is_wrapped_by(key_store.seal) else "its seal does not unwrap the stored keys"
     except (StorageError, RequestError) as error:
         reason = str(error) or type(error).__name__
     return ForwardedResponse({_RESULT: "failed" if reason else _OK}, reason.encode())
 
 
-async def _check_seal(request: ForwardedRequest, custody: RootKeyStore, staged: StagedSeal) -> str:
+async def _check_seal(request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
-    seal = staged.seal or custody.seal  # a node that restarted with the new configuration has nothing staged
+    seal = staged.seal or key_store.seal  # a node that restarted with the new configuration has nothing staged
     not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"
     if seal.kind != request.header.get(_SEAL_TYPE):
         return f'its seal is "{seal.kind}"{not_reloaded}'

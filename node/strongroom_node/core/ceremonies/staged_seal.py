@@ -24,9 +24,9 @@ log = structlog.get_logger("core")
 class StagedSeal:
     """Holds at most one staged seal. `use` switches the node to a seal, and runs with the ceremony lock held."""
 
-    def __init__(self, custody: RootKeyStore, use: Callable[[Seal], Awaitable[None]]) -> None:
+    def __init__(self, key_store: RootKeyStore, use: Callable[[Seal], Awaitable[None]]) -> None:
         self.seal: Seal | None = None
-        self._custody = custody
+        self._key_store = key_store
         self._use = use
         self._foreign_record: bytes | None = None  # a stored root key that is known not to be under the staged seal
         self._changed = asyncio.Event()
@@ -51,24 +51,24 @@ class StagedSeal:
 
     async def adopt_if_current(self) -> None:
         """Adopt the staged seal if the stored keys are under it. Raises SealUnavailable or SealRefused."""
-        seal, custody = self.seal, self._custody
-        record = custody.barrier.get_plain(ROOT_KEY_PATH)
+        seal, key_store = self.seal, self._key_store
+        record = key_store.barrier.get_plain(ROOT_KEY_PATH)
         if seal is None or record in (None, self._foreign_record):
             return
         health = await seal.health()  # also refreshes the seal's knowledge of its current key
         if not health.is_healthy:
             raise SealUnavailable(health.reason)
-        is_current = await custody.is_wrapped_by(seal)
+        is_current = await key_store.is_wrapped_by(seal)
 
         async def decide() -> None:
-            if self.seal is not seal or custody.barrier.get_plain(ROOT_KEY_PATH) != record:
+            if self.seal is not seal or key_store.barrier.get_plain(ROOT_KEY_PATH) != record:
                 return
             if is_current:
                 await self.adopt(seal)
             else:
                 self._foreign_record = record
 
-        await custody.run_exclusive(decide)
+        await key_store.run_exclusive(decide)
 
     async def adopt(self, seal: Seal) -> None:
         """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""

@@ -46,8 +46,8 @@ class ShareUnsealer:
     `submit_share` and `accept_invitation` are ceremony steps: call them with the ceremony lock held.
     """
 
-    def __init__(self, custody: RootKeyStore, migration: SealMigration) -> None:
-        self._custody = custody
+    def __init__(self, key_store: RootKeyStore, migration: SealMigration) -> None:
+        self._key_store = key_store
         self._migration = migration
         self._progress = UnsealProgress()
         self._newcomer: InvitedNode | None = None
@@ -65,8 +65,8 @@ class ShareUnsealer:
 
     async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
         """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
-        custody = self._custody
-        if not custody.is_initialized and self._newcomer is None:
+        key_store = self._key_store
+        if not key_store.is_initialized and self._newcomer is None:
             raise BadRequest("Vault is not initialized")
         with translate_errors("invalid key: "):
             check_share(share)
@@ -84,11 +84,11 @@ class ShareUnsealer:
         except ShareInvalid as error:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
         with translate_errors("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
-            if self._newcomer is not None and not custody.is_initialized:
+            if self._newcomer is not None and not key_store.is_initialized:
                 await self._join_cluster(self._newcomer, key)
-            if custody.active_seal.stores_keys:
-                await custody.check_recovery_key(key)
-            root_key = await custody.unwrap_root_key(None if custody.active_seal.stores_keys else key)
+            if key_store.active_seal.stores_keys:
+                await key_store.check_recovery_key(key)
+            root_key = await key_store.unwrap_root_key(None if key_store.active_seal.stores_keys else key)
         if is_migration:
             await self._migration.prepare(root_key, key)
         return root_key
@@ -99,23 +99,23 @@ class ShareUnsealer:
         Raises BadRequest if the cluster has a different seal type or rejects this node, UnwrapFailed or
         SealUnavailable.
         """
-        custody = self._custody
-        if custody.is_initialized:
+        key_store = self._key_store
+        if key_store.is_initialized:
             return None
-        if newcomer.seal_kind != custody.seal.kind:
+        if newcomer.seal_kind != key_store.seal.kind:
             raise BadRequest(
                 f'the cluster is sealed with "{newcomer.seal_kind}" but this node\'s configured seal is'
-                f' "{custody.seal.kind}"'
+                f' "{key_store.seal.kind}"'
             )
         self._newcomer = newcomer
-        if not custody.seal.stores_keys:
+        if not key_store.seal.stores_keys:
             return None
         try:
             await self._join_cluster(newcomer, None)
         except BaseException:
             self._newcomer = None
             raise
-        return await custody.unwrap_root_key()
+        return await key_store.unwrap_root_key()
 
     def has_share(self, share: bytes) -> bool:
         """Return whether a share was already submitted in this attempt."""
@@ -132,10 +132,12 @@ class ShareUnsealer:
 
     async def _join_cluster(self, newcomer: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
-        await newcomer.enter(await self._custody.unwrap_join_key(newcomer.wrapped_join_key, unseal_key))
+        await newcomer.enter(await self._key_store.unwrap_join_key(newcomer.wrapped_join_key, unseal_key))
         self._newcomer = None
 
     def _get_share_plan(self) -> SharePlan:
         """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
         newcomer = self._newcomer
-        return self._custody.read_share_plan() if self._custody.is_initialized or newcomer is None else newcomer.plan
+        return (
+            self._key_store.read_share_plan() if self._key_store.is_initialized or newcomer is None else newcomer.plan
+        )

@@ -84,7 +84,7 @@ class PostgresqlBackend:
         self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
         folders = AllowedDirectories(store.folder, config.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
-        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.custody, self.get_active_address)
+        self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.key_store, self.get_active_address)
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self
         self._core = core
@@ -271,19 +271,19 @@ class PostgresqlBackend:
         is_initialized = barrier.keyring.is_initialized
         is_founded = is_initialized and not self._was_initialized and not self.log.is_active
         if is_founded and self._core.keeper.has_recovery_keys and barrier.is_sealed:
-            self._core.locked_out()  # auto-unseal after another node has initialized the cluster
+            self._core.on_locked_out()  # auto-unseal after another node has initialized the cluster
         self._was_initialized = is_initialized
 
     def _on_state_replaced(self) -> None:
         """Handle a replacement of the full state, by a restored snapshot or by newer state from the database."""
         self._certificate.invalidate()
         self.succession.on_store_replaced()
-        self._core.replaced()
+        self._core.on_state_replaced()
 
     def _lock_out(self, reason: str) -> None:
         self.store.barrier.seal()
         _log.warning("node is locked out, the store has other keys", reason=reason)
-        self._core.locked_out()
+        self._core.on_locked_out()
 
     # --- other nodes
 

@@ -31,7 +31,7 @@ class RaftBackend(RaftCluster):
         super().__init__(
             store,
             facts,
-            seal_facts=core.keeper.custody,
+            seal_facts=core.keeper.key_store,
             run=core.pipeline.handle,
             where=parts.router.select_node,
             answers_again=parts.router.is_replayable,

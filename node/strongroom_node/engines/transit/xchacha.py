@@ -44,13 +44,13 @@ class XChaCha20Poly1305:
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
         """Return the ciphertext followed by the tag."""
-        return self._inner(nonce).encrypt(_build_inner_nonce(nonce), data, associated_data)
+        return self._derive_cipher(nonce).encrypt(_build_inner_nonce(nonce), data, associated_data)
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
         """Return the plaintext. Raises InvalidTag."""
-        return self._inner(nonce).decrypt(_build_inner_nonce(nonce), data, associated_data)
+        return self._derive_cipher(nonce).decrypt(_build_inner_nonce(nonce), data, associated_data)
 
-    def _inner(self, nonce: bytes) -> ChaCha20Poly1305:
+    def _derive_cipher(self, nonce: bytes) -> ChaCha20Poly1305:
         if len(nonce) != NONCE_BYTES:
             raise ValueError(f"the nonce must have {NONCE_BYTES} bytes")
         return ChaCha20Poly1305(hchacha20(self._key, nonce[:16]))

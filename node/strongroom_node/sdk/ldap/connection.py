@@ -202,7 +202,7 @@ class Connection:
             SEQUENCE, integer(_REPLACE, ENUMERATED), element(SEQUENCE, element(OCTETS, attribute.encode()), values)
         )
         asked = element(_MODIFY, element(OCTETS, dn.encode()), element(SEQUENCE, change))
-        await self._ask(asked, _MODIFIED)
+        await self._send_and_confirm(asked, _MODIFIED)
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
@@ -213,11 +213,11 @@ class Connection:
     # --- messages
 
     async def _send_bind(self, name: bytes, password: bytes) -> None:
-        await self._ask(element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BOUND)
+        await self._send_and_confirm(element(_BIND, integer(3), element(OCTETS, name), element(0x80, password)), _BOUND)
 
     async def _send_extended_request(self, name: bytes, value: bytes | None = None) -> None:
         parts = [element(0x80, name)] if value is None else [element(0x80, name), element(0x81, value)]
-        await self._ask(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
+        await self._send_and_confirm(element(_EXTENDED, *parts), _EXTENDED_ANSWER)
 
     async def _search_page(self, asked: Search, cookie: bytes, found: list[Entry]) -> bytes:
         """Append one page of results to `found`. Return the next page's cookie, which is empty after the last page."""
@@ -263,7 +263,7 @@ class Connection:
             following = part.more.get(name, 0)
             start = following if following > start else 0
 
-    async def _ask(self, request: bytes, answer: int) -> None:
+    async def _send_and_confirm(self, request: bytes, answer: int) -> None:
         self._send(request)
         async with _guard_response(self._seconds):
             tag, content, _ = await self._receive_response()

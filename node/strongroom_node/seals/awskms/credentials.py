@@ -42,12 +42,12 @@ class KMSCredentialProvider:
         """
         settings = self._settings
         if not settings.role_arn:
-            return self._own()
+            return self._get_configured_keys()
         if self._taken is None or self._taken.ends - self._now() < _AGAIN_SECONDS:
             self._taken = await self._assume_role(connection)
         return self._taken.arguments
 
-    def _own(self) -> dict[str, str]:
+    def _get_configured_keys(self) -> dict[str, str]:
         settings = self._settings
         if not settings.access_key:
             return {}
@@ -66,7 +66,7 @@ class KMSCredentialProvider:
             async with self._session.create_client("sts", **unsigned) as client:
                 answer = await client.assume_role_with_web_identity(**role, WebIdentityToken=token)
         else:
-            async with self._session.create_client("sts", **connection, **self._own()) as client:
+            async with self._session.create_client("sts", **connection, **self._get_configured_keys()) as client:
                 answer = await client.assume_role(**role)
         given = answer["Credentials"]
         arguments = {

@@ -78,7 +78,7 @@ class AWSKeyService:
         """Call KMS with a new client. Calls are rare, so no client needs to be kept alive or closed later."""
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
-                region = await self._region()
+                region = await self._resolve_region()
                 connection = {"region_name": region, "config": AioConfig(**_ATTEMPT)}
                 signing = await self._credentials.get_client_arguments(connection)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
@@ -91,7 +91,7 @@ class AWSKeyService:
         except (BotoCoreError, ClientError, TimeoutError, ValueError) as error:
             raise classify_error(operation, error) from None  # the AWS message may disclose too much
 
-    async def _region(self) -> str:
+    async def _resolve_region(self) -> str:
         """Return the region from the stanza, the AWS files or the instance metadata, or else Vault's default."""
         if not self._known_region:
             self._known_region = self._settings.region or self._session.get_config_variable("region") or ""

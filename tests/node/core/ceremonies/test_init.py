@@ -172,7 +172,7 @@ async def test_key_shares_become_recovery_shares_with_auto_unseal(static_harness
 async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harness, person):
     response = await static_harness.init(1, 1, pgp_keys=[person.key])
     share = person.read(base64.b64decode(response["recovery_keys_base64"][0])).decode()
-    await static_harness.keeper.custody.check_recovery_key(bytes.fromhex(share))
+    await static_harness.keeper.key_store.check_recovery_key(bytes.fromhex(share))
 
 
 async def test_a_failed_init_without_recovery_keys_says_to_start_over(static_harness):

@@ -388,7 +388,7 @@ async def test_an_answer_about_a_key_that_was_replaced_meanwhile_counts_for_noth
 
     second.decrypt = late
     async with asyncio.TaskGroup() as group:
-        asking = group.create_task(harness.keeper.custody.resolve_active_seal())
+        asking = group.create_task(harness.keeper.key_store.resolve_active_seal())
         await entered.wait()
         second.decrypt = decrypt
         await harness.unseal(*place.keys[:2], migrate=True)

@@ -87,7 +87,7 @@ async def standby(node, old_kms):
         if header["kind"] in standby.drops:
             raise ForwardRejected("connection refused")
         request = ForwardedRequest("active", header, payload, timeout_seconds)
-        return await handle_peer_request(request, standby.keeper.custody, standby.keeper.staged, catch_up)
+        return await handle_peer_request(request, standby.keeper.key_store, standby.keeper.staged, catch_up)
 
     node.peers["standby"] = Peer("", channel)
     yield standby
@@ -249,7 +249,7 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
     before, seal = read_records(node), FakeKMS().seal()
     node.keeper.stage_seal(seal)
     await node.keeper.staged.adopt_if_current()
-    assert node.keeper.custody.seal is seal
+    assert node.keeper.key_store.seal is seal
     await node.keeper.watch.check_health()
     assert (node.keeper.seal_unreachable_seconds, read_records(node)) == (0, before)
 
@@ -258,7 +258,7 @@ async def test_a_reload_alone_never_rewraps_the_keys(opened_static):
     rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
     opened_static.keeper.stage_seal(create_seal("static", rotated))
     await opened_static.keeper.staged.adopt_if_current()
-    assert opened_static.keeper.custody.seal is opened_static.seal
+    assert opened_static.keeper.key_store.seal is opened_static.seal
 
 
 async def test_a_root_token_is_generated_without_the_kms(node):
@@ -299,13 +299,13 @@ async def test_a_planted_verifier_is_not_trusted(node):
     planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
     await barrier.put_plain({RECOVERY_VERIFIER_PATH: barrier.get_plain(RECOVERY_VERIFIER_PATH)[:32] + planted[32:]})
     with pytest.raises(UnwrapFailed, match="does not match"):
-        await node.keeper.custody.authenticate_offline(planted_key)
+        await node.keeper.key_store.authenticate_offline(planted_key)
 
 
 async def test_keys_that_an_older_version_has_retired_do_not_pass(node, old_kms):
     old_kms.failure = None
-    custody = node.keeper.custody
-    records = await custody.build_recovery_records(custody.seal, b"n" * 32, custody.read_share_plan(), b"")
+    key_store = node.keeper.key_store
+    records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_plan(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = GONE
     with pytest.raises(Unavailable, match="the seal is unreachable"):

@@ -257,7 +257,7 @@ async def test_another_kind_of_seal_is_refused_by_name(opened_static):
         CeremonyHarness(seal=FakeKMS().seal(), store=opened_static.store),
     ):
         with pytest.raises(SealConfigInvalid, match=message):
-            harness.keeper.custody.check_seal_type()
+            harness.keeper.key_store.check_seal_type()
         with pytest.raises(SealConfigInvalid, match=message):
             await harness.keeper.start()
         with pytest.raises(Internal, match=message):

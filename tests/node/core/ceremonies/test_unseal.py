@@ -23,7 +23,7 @@ class Invitation:
     refusal: Exception | None = None
 
     def __post_init__(self):
-        self.seal_kind, self.plan, self.wrapped_join_key = self.member.keeper.custody.build_join_record()
+        self.seal_kind, self.plan, self.wrapped_join_key = self.member.keeper.key_store.build_join_record()
 
     async def enter(self, join_key):
         assert len(join_key.reveal()) == 32
@@ -33,8 +33,8 @@ class Invitation:
 
 
 def unsealing_of(harness):
-    custody = RootKeyStore(harness.store.barrier, harness.seal)
-    return ShareUnsealer(custody, SealMigration(custody))
+    key_store = RootKeyStore(harness.store.barrier, harness.seal)
+    return ShareUnsealer(key_store, SealMigration(key_store))
 
 
 @pytest.fixture

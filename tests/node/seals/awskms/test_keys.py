@@ -96,16 +96,16 @@ async def test_a_replica_of_a_multi_region_key_opens_what_another_wrapped(given)
 async def test_the_region_of_the_instance_counts_if_nobody_names_one(given, monkeypatch):
     """Asked of a stand-in for the metadata service."""
     nowhere = {name: value for name, value in given.items() if name != "region"}
-    assert await keys(nowhere)._region() == "us-east-1"
+    assert await keys(nowhere)._resolve_region() == "us-east-1"
     with running_fake() as metadata:
         monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
         monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.address)
         metadata.answer("PUT", "/latest/api/token", b"token")
         metadata.answer("GET", "/latest/meta-data/placement/availability-zone/", b"eu-west-1b")
         service = keys(nowhere)
-        assert await service._region() == "eu-west-1"
-        assert await keys(given, region="eu-north-1")._region() == "eu-north-1"
-        assert await service._region() == "eu-west-1"
+        assert await service._resolve_region() == "eu-west-1"
+        assert await keys(given, region="eu-north-1")._resolve_region() == "eu-north-1"
+        assert await service._resolve_region() == "eu-west-1"
         assert len(metadata.asked) == 2
 
 
