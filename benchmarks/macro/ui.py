@@ -1,12 +1,16 @@
-"""Measure the web UI in Chromium: the login page, and the first page of a folder with many names."""
+"""Measure the web UI in Chromium: the login, a folder with many names, unsealing, and a failover."""
 
 import argparse
+import tempfile
+import time
 from collections.abc import Sequence
+from pathlib import Path
 from statistics import median
 
 from playwright.sync_api import Browser
 from support.browser import API, Tab, running_chromium
 from support.server import running_dev
+from support.ui_cluster import running_ui_cluster, unseal_together, wait_for_new_leader
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
@@ -70,6 +74,29 @@ def measure_folder(browser: Browser, api: API, names: int, loads: int) -> list[F
     ]
 
 
+def measure_cluster(browser: Browser) -> list[Figure]:
+    with tempfile.TemporaryDirectory() as folder, running_ui_cluster(Path(folder)) as cluster:
+        leader = cluster.leader()
+        watcher = Tab(browser.new_context(), cluster.standbys()[0].address)
+        watcher.log_in(cluster.token, "sys/ha-status")
+        watcher.expect_text("1 of 3 nodes can fail")
+        start = time.monotonic()
+        cluster.kill(leader)
+        wait_for_new_leader(watcher, leader.name)
+        failover_seconds = time.monotonic() - start
+        cluster.start(leader)
+        tabs = [Tab(browser.new_context(), leader.address) for _ in range(3)]
+        for tab in tabs:
+            tab.load()
+            tab.expect_text("0 of 3 shares")
+        start = time.monotonic()
+        unseal_together(tabs, cluster.shares)
+        return [
+            ("unseal: three browsers, each waiting until all show the step (s)", time.monotonic() - start, 4),
+            ("cluster page: new leader shown after the old one is killed (s)", failover_seconds, 6),
+        ]
+
+
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="ui", description=__doc__)
     parser.add_argument("--names", type=int, default=NAMES, help="number of names in the folder, at least 200")
@@ -80,8 +107,9 @@ def main(arguments: Sequence[str]) -> int:
     with running_dev() as server, running_chromium() as browser:
         figures = measure_login(browser, server.address, options.loads)
         figures += measure_folder(browser, API(server.address, server.token), options.names, options.loads)
+        figures += measure_cluster(browser)
     method = (
         f"Headless Chromium and a dev server on one machine. Times are medians of {options.loads} loads without a "
-        f"cache, and the folder has {options.names:,} names."
+        f"cache, and the folder has {options.names:,} names. Unsealing and failover are one run on three Raft nodes."
     )
     return report_figures("ui", "The web UI", method, machine, figures, write=not options.no_write)

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
@@ -190,3 +191,17 @@ class Tab:
 
     def expect_title(self, text: str) -> None:
         expect(self.page.locator("main[aria-busy=false] h1")).to_have_text(text)
+
+    def expect_text(self, text: str) -> None:
+        expect(self.page.locator("main")).to_contain_text(text)
+
+    def check_accessibility(self) -> None:
+        """Check the current state with axe: light at 1,280 px, and dark at 360 px. The tab needs `bypass_csp`."""
+        if not self.page.evaluate("'axe' in window"):
+            self.page.evaluate(Axe().axe_script)
+        for scheme, width in [("dark", 360), ("light", 1280)]:
+            self.page.emulate_media(color_scheme=scheme)
+            self.page.set_viewport_size({"width": width, "height": 800})
+            violations = self.page.evaluate("axe.run({resultTypes: ['violations']})")["violations"]
+            assert not {each["id"]: each["nodes"][0]["html"] for each in violations}
+            assert self.page.evaluate("document.documentElement.scrollWidth") <= width

@@ -1,11 +1,11 @@
 """The commands and rules that "Copy as" offers really work, and contain no token or secret."""
 
 import json
-import subprocess
+from functools import partial
 
 import pytest
 from support.browser import limit_cases, unique
-from support.server import BINARY, clean_environment
+from support.ui_commands import copy_as, run_command
 from support.ui_sample import MARKED_SECRET
 
 # A route, and a text that both the page and the commands must show.
@@ -21,6 +21,9 @@ READS = {
     "transit/": "orders",
     "auth/approle/role/": "orders",
     "pki/roles/web": "example.com",
+    "sys/certificates": "shop.example.com",
+    "sys/explain?path=secret/data/team/db&operation=read": "root",
+    "sys/search?text=team stripe": "secret/team/stripe",
 }
 READ_PAGE = """document.querySelector("main").innerText +
   [...document.querySelectorAll("main textarea")].map(({ value }) => value)"""
@@ -28,27 +31,7 @@ READ_PAGE = """document.querySelector("main").innerText +
 
 @pytest.fixture
 def run(api, tmp_path):
-    def run_command(command, token=api.token, stdin=""):
-        variables = {"VAULT_ADDR": api.address, "VAULT_TOKEN": token, "VAULT_FORMAT": "json", "no_proxy": "*"}
-        environment = clean_environment(tmp_path, variables)
-        environment["PATH"] = f"{BINARY.parent}:{environment['PATH']}"
-        result = subprocess.run(
-            ["/bin/sh", "-c", command], env=environment, input=stdin, capture_output=True, text=True, check=False
-        )
-        assert result.returncode == 0, (command, result.stderr)
-        assert '"errors"' not in result.stdout, (command, result.stdout)
-        return result.stdout
-
-    return run_command
-
-
-def copy_as(tab):
-    """Return the CLI command, the curl command and the policy rule."""
-    tab.click("Copy as")
-    texts = tab.page.locator("dialog pre").all_inner_texts()
-    tab.page.keyboard.press("Escape")
-    assert not [text for text in texts if MARKED_SECRET in text or "Token: root" in text]
-    return texts
+    return partial(run_command, api, tmp_path)
 
 
 @pytest.mark.parametrize("route", limit_cases(READS, 3))
@@ -56,7 +39,8 @@ def test_the_commands_return_what_the_page_shows(tab, api, run, route):
     tab.go(route)
     assert READS[route] in tab.page.evaluate(READ_PAGE)
     cli, curl, rule = copy_as(tab)
-    token = api.create_token(rule) if route else api.token  # the list of mounts depends on all of a token's rules
+    # These results depend on all of a token's rules.
+    token = api.token if not route or route.startswith(("sys/explain", "sys/search")) else api.create_token(rule)
     assert READS[route] in run(cli, token)
     assert READS[route] in run(curl, token)
 

@@ -33,7 +33,6 @@ if (vaultPath?.endsWith("/oidc/callback")) {
     history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
   }
   sessionEvents.addEventListener("change", switchScreen);
-  startSession();
-  switchScreen();
+  startSession().then(switchScreen);
 }
 mount(() => view(), document.getElementById("app"));

@@ -10,7 +10,7 @@ const ICONS = {
 const documents = new Map();
 
 /** `mounts` have a full `path`, such as `auth/ldap/`. `endpoints` are the OpenAPI paths of `sys/`. */
-export const catalog = { mounts: [], endpoints: {}, can: () => false };
+export const catalog = { mounts: [], searchablePKI: [], endpoints: {}, can: () => false };
 
 export const findIcon = (type, isAuth) => ICONS[type] ?? (isAuth ? "user" : "box");
 
@@ -29,6 +29,9 @@ export async function refreshMounts() {
   const describe = (isAuth) => ([path, mount]) =>
     ({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
   catalog.mounts = [...Object.entries(secret).map(describe(false)), ...Object.entries(auth).map(describe(true))];
+  const pki = Object.keys(secret).filter((path) => secret[path].type === "pki");
+  const can = await loadCapabilities(pki.map((path) => `${path}inventory`));
+  catalog.searchablePKI = pki.filter((path) => can(`${path}inventory`, "read"));
   for (const path of documents.keys()) if (path !== "sys/") documents.delete(path);
 }
 

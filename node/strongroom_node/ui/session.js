@@ -76,7 +76,7 @@ function checkExpiry() {
   redraw();
 }
 
-/** Request the token from other tabs, and start to watch the session. */
+/** Request the token from other tabs, and watch the session. Resolves once the seal status is known. */
 export function startSession() {
   channel.onmessage = ({ data }) => {
     if (data.type === "hello" && session.token) share();
@@ -96,5 +96,5 @@ export function startSession() {
   });
   for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
   setInterval(checkExpiry, CHECK_INTERVAL_MS);
-  refreshSeal().catch(() => {}); // the login reports an unreachable server
+  return refreshSeal().catch(() => {}); // the login reports an unreachable server
 }

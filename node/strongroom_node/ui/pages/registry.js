@@ -35,6 +35,34 @@ export const PAGES = [
     id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
     needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
   },
+  { id: "unseal", whenSealed: true, load: () => import("./unseal.js") },
+  { id: "search", path: "sys/search", endpoint: "sys/search", load: () => import("./search.js"), examples: ["sys/search?text=db"] },
+  {
+    id: "denied", path: "sys/explain", endpoint: "sys/explain", menu: { group: "Access", title: "Explain access", icon: "help" },
+    load: () => import("./denied.js"), examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
+  },
+  {
+    id: "cluster", path: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
+    load: () => import("./cluster/index.js"), widget: () => import("./cluster/monitor.js"),
+  },
+  {
+    id: "backups", path: "sys/storage/raft/snapshot-auto/", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
+    needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"], load: () => import("./backups.js"),
+  },
+  {
+    id: "leases", path: "sys/leases/owners/", matches: (path) => `${path}/`.startsWith("sys/leases/owners/"), endpoint: "sys/leases/owners/{owner}",
+    menu: { group: "Operations", title: "Leases", icon: "clock" }, needs: ["sys/leases/owners/", "list", "sudo"],
+    load: () => import("./leases.js"), examples: ["sys/leases/owners/unknown"],
+  },
+  {
+    id: "certificates", path: "sys/certificates", when: () => catalog.searchablePKI.length > 0,
+    menu: { group: "Operations", title: "Certificates", icon: "certificate" }, load: () => import("./certificates.js"),
+  },
+  {
+    id: "audit", path: "sys/audit-find", endpoint: "sys/audit-find", menu: { group: "Operations", title: "Audit log", icon: "eye" },
+    needs: ["sys/audit-find", "update", "sudo"], secretTab: { title: "Audit", query: (path) => ({ path }) },
+    load: () => import("./audit.js"), examples: ["sys/audit-find?path=secret/team/db"],
+  },
   // Pages with a path of their own go above this line.
   {
     id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),

@@ -1,0 +1,99 @@
+"""The pages that need real clusters: unseal, cluster, backups and the audit logs of several nodes."""
+
+import pytest
+from playwright.sync_api import expect
+from support.browser import API, is_full_run
+from support.database_cluster import running_database_cluster
+from support.postgres import running_postgres
+from support.ui_cluster import running_ui_cluster, submit_share, unseal_together, wait_for_new_leader
+from support.ui_commands import copy_as, run_command
+
+SCHEDULE = {"interval": "24h", "storage_type": "local", "path_prefix": "daily", "local_max_space": "1GB"}
+
+
+@pytest.fixture(scope="module")
+def cluster(browser, tmp_path_factory):
+    with running_ui_cluster(tmp_path_factory.mktemp("cluster")) as started:
+        yield started
+
+
+def watch_failover(open_tab, cluster, summary, **options):
+    """Kill the leader while a standby's cluster page is open. Return the tab and the killed node."""
+    leader = cluster.leader()
+    tab = open_tab(cluster.standbys()[0].address, **options)
+    tab.allow("status of 50")
+    tab.log_in(cluster.token, "sys/ha-status")
+    tab.expect_text(summary)
+    expect(tab.page.locator(".topbar .health")).to_have_text("Healthy")
+    cluster.kill(leader)
+    wait_for_new_leader(tab, leader.name)
+    expect(tab.page.get_by_role("row").filter(has_text=leader.address)).to_contain_text("Unreachable")
+    expect(tab.page.get_by_role("row").filter(has_text=cluster.leader().address)).to_contain_text("Leader")
+    expect(tab.page.locator(".topbar .health")).to_have_text("Degraded")
+    return tab, leader
+
+
+def test_the_page_follows_a_failover_and_three_browsers_unseal_the_old_leader(open_tab, cluster):
+    watcher, node = watch_failover(open_tab, cluster, "Healthy: 1 of 3 nodes can fail", bypass_csp=True)
+    watcher.expect_text("2 of 3 nodes healthy, no node can fail")
+    watcher.check_accessibility()
+    cluster.start(node)
+    tabs = [open_tab(node.address, bypass_csp=not number) for number in range(3)]
+    for tab in tabs:
+        tab.load()
+    first = tabs[0]
+    first.allow("status of 400")
+    submit_share(first, "not a share")
+    expect(first.page.get_by_role("alert")).to_contain_text("valid")
+    submit_share(first, cluster.shares[0])
+    first.expect_text("Share received")
+    submit_share(first, cluster.shares[0])
+    first.expect_text("counts only once")
+    first.check_accessibility()
+    assert cluster.shares[0] not in first.page.content()
+    tabs[1].expect_text("1 of 3 shares")
+    node.ask("PUT", "sys/unseal", {"reset": True})
+    tabs[1].expect_text("All shares must be entered again")
+    unseal_together(tabs, cluster.shares)
+    watcher.expect_text("Healthy: 1 of 3 nodes can fail")
+
+
+@pytest.mark.skipif(not is_full_run(), reason="only in make ui-full")
+def test_the_page_follows_a_failover_with_postgresql(open_tab, tmp_path):
+    with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
+        tab, _ = watch_failover(open_tab, nodes, "Healthy: 2 of 3 nodes can fail")
+        tab.expect_text("1 of 3 nodes can fail")
+        tab.go("sys/storage/raft/snapshot-auto/")
+        tab.expect_text("No snapshots are scheduled")
+        tab.page.close()
+
+
+def test_backups_and_accesses_are_shown_and_their_commands_work(open_tab, cluster, tmp_path):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    api.write("sys/storage/raft/snapshot-auto/config/daily", **SCHEDULE)
+    api.write("sys/audit/file", type="file", options={"file_path": f"{cluster.folder}/audit.log"})
+    api.write("sys/mounts/secret", type="kv-v2")
+    api.write("secret/data/db", data={"a": "1"})
+    stranger = api.write("auth/token/create", policies=["default"], display_name="stranger")["auth"]["client_token"]
+    assert cluster.standbys()[1].ask("GET", "secret/data/db", token=stranger).status == 403
+    cluster.wait(lambda: api.read("sys/storage/raft/snapshot-auto/status/daily")["last_snapshot_url"], "a snapshot")
+    cluster.wait(lambda: "stranger" in str(api.write("sys/audit-find", path="secret/db")), "the audit entry")
+    tab = open_tab(api.address, bypass_csp=True)
+    tab.log_in(api.token, "secret/db")
+    tab.click("Audit")
+    expect(tab.page.get_by_role("row").filter(has_text="token-stranger")).to_contain_text("Denied")
+    tab.expect_text("Searched the current file of n2")
+    routes = {
+        "sys/audit-find?path=secret/db": "token-stranger",
+        "sys/storage/raft/snapshot-auto/": "daily/vault-snapshot",
+        "sys/ha-status": cluster["n2"].address,
+    }
+    for route, text in routes.items():
+        tab.go(route)
+        tab.expect_text(text)
+        if route != "sys/ha-status":
+            tab.check_accessibility()
+        *commands, rule = copy_as(tab)
+        token = api.create_token(rule)
+        for command in commands:
+            assert text in run_command(api, tmp_path, command, token)
