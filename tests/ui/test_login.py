@@ -91,6 +91,7 @@ def test_ldap_login(tab, api, slapd):
     mount = unique("ldap")
     api.write(f"sys/auth/{mount}", type="ldap")
     api.write(f"auth/{mount}/config", url=slapd.url, userdn=PEOPLE, binddn=ADMIN, bindpass=ADMIN_PASSWORD)
+    tab.go("")
     tab.page.get_by_label("Log out").click()
     submit_password(tab, mount, "ldap")
     expect(tab.page.get_by_role("banner")).to_contain_text("ann")
@@ -101,6 +102,7 @@ def test_mfa_follows_the_password(tab, api, userpass):
     method = api.write("identity/mfa/method/totp", issuer="test")["data"]["method_id"]
     url = api.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)["data"]["url"]
     api.write(f"identity/mfa/login-enforcement/{userpass}", mfa_method_ids=[method], identity_entity_ids=[entity])
+    tab.go("")
     tab.page.get_by_label("Log out").click()
     submit_password(tab, userpass)
     tab.allow("status of 403")
