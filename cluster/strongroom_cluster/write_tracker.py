@@ -54,7 +54,7 @@ class RequestWrites:
         may have retried it on another node.
         """
         if self.basis is not None and self.basis.error is not None:
-            raise NotActive("what this request has seen never happened")
+            raise NotActive("a write that this request read was not committed")
         if self.request and self.is_over():
             raise NotActive("the node that forwarded this request has since switched to another leader")
         if not newest.is_settled:

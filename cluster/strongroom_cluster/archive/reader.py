@@ -42,7 +42,7 @@ class ArchiveReader:
     def feed(self, data: bytes) -> None:
         """Process the next chunk. Raises ArchiveInvalid, or whatever `take_state` raises."""
         if self._inflate.eof and data:
-            raise ArchiveInvalid("something follows the end of the snapshot")
+            raise ArchiveInvalid("unexpected data after the end of the snapshot")
         is_filled = True  # the decompressor may hold more output than one step returns
         while data or is_filled:
             try:
@@ -51,7 +51,7 @@ class ArchiveReader:
                 raise ArchiveInvalid("the file is corrupt or not a snapshot: it cannot be decompressed") from error
             data = self._inflate.unconsumed_tail
             if self._inflate.unused_data:
-                raise ArchiveInvalid("something follows the end of the snapshot")
+                raise ArchiveInvalid("unexpected data after the end of the snapshot")
             self._process_decompressed(plain)
             is_filled = len(plain) == _INFLATED_BYTES
 
@@ -75,5 +75,5 @@ class ArchiveReader:
         layout.verify_sums(sums, {name: digest.hexdigest() for name, digest in self._digests.items()})
         meta = layout.decode_meta(bytes(self._files[layout.META_FILE]))
         if meta["size"] != self._state_bytes:
-            raise ArchiveInvalid(f"{layout.STATE_FILE} has another size than {layout.META_FILE} says")
+            raise ArchiveInvalid(f"{layout.STATE_FILE} does not have the size stated in {layout.META_FILE}")
         return ArchiveContents(meta, sums, bytes(self._files[layout.SEALED_SUMS_FILE]))

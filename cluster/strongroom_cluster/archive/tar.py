@@ -102,7 +102,7 @@ class TarReader:
     def _require_zeros(self) -> None:
         self._tail += len(self._buffer)
         if any(self._buffer) or self._tail > _TAIL_BYTES_MAX:
-            raise ArchiveInvalid("something follows the end of the snapshot")
+            raise ArchiveInvalid("unexpected data after the end of the snapshot")
         self._buffer.clear()
 
 

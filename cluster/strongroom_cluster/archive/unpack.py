@@ -99,7 +99,7 @@ def unpack_archive(
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
         raise ArchiveInvalid(
-            f"{layout.STATE_FILE} is truncated, or its index or term differs from {layout.META_FILE} says"
+            f"{layout.STATE_FILE} is truncated, or its index or term differs from that in {layout.META_FILE}"
         )
     keyring = _decrypt_keyring(draft.store.get, present.root_key)
     if keyring is None and not is_forced:

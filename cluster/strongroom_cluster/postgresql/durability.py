@@ -6,7 +6,7 @@ from typing import Final
 _METHOD: Final = re.compile(r"\s*(?:(?:FIRST|ANY)\s+)?([0-9]+)\s*\((.*)\)\s*", re.IGNORECASE | re.DOTALL)
 _NAME: Final = re.compile(r'"(?:""|[^"])*"|[^\s,"]+')
 _CONSEQUENCE: Final = (
-    "after a failover the old primary can go on acknowledging writes, and those are lost unless it is stopped"
+    "after a failover the old primary can continue to acknowledge writes, and those are lost unless it is stopped"
     " before a standby is promoted"
 )
 
@@ -19,7 +19,7 @@ def find_risks(fsync: str, standby_names: str, host_count: int) -> list[str]:
     """
     risks = []
     if fsync != "on":
-        risks.append("the database runs with fsync = off: a power cut loses or damages what was acknowledged")
+        risks.append("the database runs with fsync = off: a power failure loses or corrupts acknowledged writes")
     method = _METHOD.fullmatch(standby_names)
     required = int(method[1]) if method else 1
     names = [name.strip('"') for name in _NAME.findall(method[2] if method else standby_names)]

@@ -202,7 +202,7 @@ class RaftLog:
             return self.core.raft.applied_index
         index = await self._questions.request_read_index()
         if index is None:
-            raise ProposalRejected("this node cannot know what is acknowledged: it is cut off or no member")
+            raise ProposalRejected("this node cannot get a read index: it is partitioned or not a member")
         return index
 
     def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":

@@ -237,7 +237,7 @@ def _require_sequence(message: AppendEntries) -> None:
         if at != index or not term <= entry_term <= message.term:
             raise MessageInvalid("entries do not follow each other")
         if data[0] not in _KINDS:
-            raise MessageInvalid("an entry is of no known kind")
+            raise MessageInvalid("an entry has an unknown type")
         if data[0] == KIND_RESTORE and len(data) != 1 + STAGE_ID_BYTES:
             raise MessageInvalid("a restore names no usable stage")
         term = entry_term

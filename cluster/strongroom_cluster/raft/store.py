@@ -350,7 +350,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_alone: bool, is_rescued:
     elif is_alone:
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {acknowledged.newest.last_index} was acknowledged, and no other"
-            " node has the rest: restore the journal's files or a snapshot; to go on without it, name this node in"
+            " node has the rest: restore the journal's files or a snapshot; to continue without it, name this node in"
             " peers.json"
         )
     else:

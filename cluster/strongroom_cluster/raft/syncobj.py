@@ -130,7 +130,7 @@ class TransportAdapter:
             case {"type": "next_node_idx"}:
                 pass
             case _:
-                raise LibraryIncompatible(f"nobody sends {message['type']} to {node.id}")
+                raise LibraryIncompatible(f"unexpected {message['type']} message for {node.id}")
         return True
 
     def tryGetReady(self) -> None:  # noqa: N802  -- pysyncobj's name

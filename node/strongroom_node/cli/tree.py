@@ -61,7 +61,7 @@ _KV = CommandGroup(
         "metadata": _KV_METADATA,
         "patch": _make_leaf("kv:PATCH", "Updates fields without overwriting the others"),
         "put": _make_leaf("kv:PUT", "Sets or updates data"),
-        "rollback": _make_leaf("kv_versions:ROLLBACK", "Goes back to an earlier version of data"),
+        "rollback": _make_leaf("kv_versions:ROLLBACK", "Rolls back to an earlier version of data"),
         "undelete": _make_leaf("kv_versions:UNDELETE", "Restores deleted versions"),
     },
 )

@@ -122,7 +122,7 @@ class Core:
         """
         if self.cluster.is_removed:
             _log.error(
-                "not unsealed", reason="this node was removed from its cluster", advice="empty its storage folder"
+                "not unsealed", reason="this node was removed from its cluster", advice="empty its storage directory"
             )
             return
         await self.keeper.start()

@@ -109,7 +109,7 @@ class PeerRequests:
                 await self._core.drills.receive_outcome(forwarded.payload)
                 return EncodedResponse(204)
             case _:
-                raise BadRequest("a request of no known kind was forwarded")
+                raise BadRequest("the forwarded request has an unknown type")
 
     async def _handle_legacy_ceremony(self, payload: bytes) -> EncodedResponse:
         """Handle a ceremony step in the first release's format, which does not identify the client."""
@@ -119,7 +119,7 @@ class PeerRequests:
             raise BadRequest("a forwarded ceremony has a wrong shape") from error
         operation = _OPERATIONS.get(method)
         if operation is None or path not in endpoints.PATHS or path in endpoints.LOCAL_PATHS:
-            raise BadRequest("a ceremony of no known kind was forwarded")
+            raise BadRequest("the forwarded ceremony has an unknown type")
         request = Request(operation, path, fields or {}, random_uuid())
         return encode_response(request.id, await self._core.traffic.handle_forwarded(request))
 

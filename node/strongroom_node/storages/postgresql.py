@@ -78,7 +78,9 @@ def create_private_directory(folder: Path) -> None:
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o022:
-        raise ConfigInvalid(f'storage "postgresql": {folder} is not this user\'s alone; name a folder with `path`')
+        raise ConfigInvalid(
+            f'storage "postgresql": {folder} is not this user\'s alone; set `path` to a private directory'
+        )
 
 
 def _build_settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:

@@ -38,7 +38,7 @@ class WorkerReadIndex:
             if each.done():
                 continue
             if era < 0:
-                each.set_exception(ProposalRejected("the core process cannot know what is acknowledged"))
+                each.set_exception(ProposalRejected("the core process cannot get a read index"))
             else:
                 each.set_result(era)
 

@@ -96,7 +96,9 @@ class LMDBBackend:
             raise self._build_damage_error(error) from error
 
     def _build_damage_error(self, error: lmdb.Error) -> StoreCorrupt:
-        return StoreCorrupt(f"{self.file} cannot be read ({error}): stop the node and move the file away to rebuild it")
+        return StoreCorrupt(
+            f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
+        )
 
     def create_seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
@@ -346,4 +348,4 @@ def _open_environment(folder: Path, read_only: bool, map_bytes_min: int, *, is_d
             max_readers=512,
         )
     except lmdb.Error as error:
-        raise StoreCorrupt(f"{file} is not a usable store ({error}); move it away to have it rebuilt") from error
+        raise StoreCorrupt(f"{file} is not a usable store ({error}); move it aside to rebuild it") from error

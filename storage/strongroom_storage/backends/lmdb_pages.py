@@ -37,7 +37,7 @@ def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
             free = set()
     written = file.stat().st_size // page_bytes  # another process may have used some of them since
     if not free.issuperset(range(written, pages)):
-        raise StoreCorrupt(f"{file} is truncated: {written} of {pages} pages; move it away to rebuild it")
+        raise StoreCorrupt(f"{file} is truncated: {written} of {pages} pages; move it aside to rebuild it")
 
 
 def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:

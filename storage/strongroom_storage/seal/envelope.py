@@ -30,12 +30,12 @@ def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
 def read_envelope_key_id(envelope: bytes) -> str:
     """Return an envelope's key ID, without authenticating it. Raises UnwrapFailed for a malformed envelope."""
     if len(envelope) < _KEY_ID_AT or not envelope.startswith(_MAGIC):
-        raise UnwrapFailed("the wrapped key is not in a known form")
+        raise UnwrapFailed("the wrapped key has an unknown format")
     name = envelope[_KEY_ID_AT : _KEY_ID_AT + envelope[_KEY_ID_AT - 1]]
     try:
         return name.decode()
     except UnicodeDecodeError:
-        raise UnwrapFailed("the wrapped key is not in a known form") from None
+        raise UnwrapFailed("the wrapped key has an unknown format") from None
 
 
 def open_envelope(key: bytes, envelope: bytes) -> bytes:

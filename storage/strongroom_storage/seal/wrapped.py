@@ -22,7 +22,7 @@ WRAPPED_KEY_BYTES_MAX: Final = 6144
 
 _MAGIC: Final = b"SRK\x02"
 _LENGTH: Final = Struct(">H")
-_UNKNOWN_FORM: Final = "the wrapped key is not in a known form"
+_UNKNOWN_FORM: Final = "the wrapped key has an unknown format"
 
 
 @dataclass(frozen=True, slots=True)

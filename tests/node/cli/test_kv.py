@@ -297,12 +297,12 @@ def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> N
     v2.answer("PUT", "secret/data/b", refusal, status=400)
     v2.answer("PATCH", "secret/data/b", refusal, status=400)
     for words in (["put", "-cas=1"], ["patch", "-cas=1"]):
-        assert "present version" not in strongroom("kv", *words, "secret/b", "a=b").err
+        assert "current version" not in strongroom("kv", *words, "secret/b", "a=b").err
     v2.answer("GET", "secret/metadata/b", {"data": {"current_version": 3}})
     for words in (["put", "-cas=1"], ["patch", "-cas=1"]):
         outcome = strongroom("kv", *words, "secret/b", "a=b")
         assert outcome.code == 2
-        assert outcome.err.endswith("did not match the current version\n\nThe present version is 3.\n")
+        assert outcome.err.endswith("did not match the current version\n\nThe current version is 3.\n")
 
 
 def test_what_is_read_and_written_back_is_not_changed(strongroom, v2: FakeVault) -> None:

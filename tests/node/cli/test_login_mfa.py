@@ -41,7 +41,7 @@ def test_passcodes_are_asked_for(vault: FakeVault, tmp_path: Path) -> None:
     assert vault.asked[1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["123456"], "m-2": []}}
     assert (tmp_path / ".vault-token").read_text() == "hvs.new"
     assert err.count('Passcode of "phone"') == 1
-    assert "answer on your device" in err
+    assert "approve it on your device" in err
     assert "hvs.new" in out
 
 

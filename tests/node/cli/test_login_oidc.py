@@ -58,7 +58,7 @@ def test_a_login(strongroom, dev_server: Server, browser: Path, tmp_path: Path) 
     assert outcome.code == 0, outcome.err
     assert "token_meta_role" in outcome.out
     assert "Launching browser to:" in outcome.err
-    assert "Go on in the program in which you log in." in browser.read_text()
+    assert "Return to your terminal to finish the login." in browser.read_text()
     assert (tmp_path / ".vault-token").read_text().startswith("hvs.")
 
 

@@ -111,7 +111,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
             if tx.get(begun.storage_key) is None:
                 tx.put(begun.storage_key, token.encode())
         await tx.commit()
-    return Response(raw=EncodedResponse(200, b"Go on in the program in which you log in.\n", "text/plain"))
+    return Response(raw=EncodedResponse(200, b"Return to your terminal to finish the login.\n", "text/plain"))
 
 
 def _resume_login(engine: JWTEngine, issuer: TokenIssuer, request: Request) -> tuple[OAuthState, Role]:

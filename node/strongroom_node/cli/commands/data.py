@@ -13,7 +13,7 @@ from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
 
-FORCE: Final = Flag("force", "Go on without key=value data.", kind="bool", aliases=("f",))
+FORCE: Final = Flag("force", "Allow a write without key=value data.", kind="bool", aliases=("f",))
 DETAILED: Final = Flag("detailed", "Show more about each item, where the path knows more.", kind="bool")
 
 

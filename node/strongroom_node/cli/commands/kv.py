@@ -130,7 +130,7 @@ def _add_current_version(context: Context, kv: KVPath, error: CommandFailed) -> 
     except CommandFailed:
         return error
     return CommandFailed(
-        f"{error}\n\nThe present version is {format_go_value(data.get('current_version'))}.", error.code
+        f"{error}\n\nThe current version is {format_go_value(data.get('current_version'))}.", error.code
     )
 
 

@@ -107,7 +107,7 @@ def _log_in_with_oidc(client: SyncClient, credentials: LoginCredentials) -> Resp
 
 _PASSWORD_HELP: Final = """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs in with a user name and a password, which is asked for unless given.
+  Logs in with a user name and a password, which is prompted for if omitted.
 
       $ {program} login -method={type} username=ann
 
@@ -123,7 +123,7 @@ METHODS: Final[dict[str, Method]] = {
         _log_in_with_token,
         """Usage: {program} login TOKEN [CONFIG K=V...]
 
-  Logs in with a token that is already there.
+  Logs in with an existing token.
 
       $ {program} login
       Token (will be hidden):
@@ -134,7 +134,7 @@ Configuration:
       The token.
 
   lookup=<bool>
-      Whether to ask the server about the token first; true unless given.""",
+      Whether to look up the token first. The default is true.""",
     ),
     "userpass": Method(_log_in_with_password, _PASSWORD_HELP),
     "ldap": Method(_log_in_with_ldap, _PASSWORD_HELP),
@@ -157,24 +157,24 @@ Configuration:
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
   Logs in as an AWS IAM principal. Its keys never leave this machine: they sign a
-  question to AWS, which the server asks.
+  request that the server sends to AWS.
 
       $ {program} login -method={type} role=dev
 
 Configuration:
 
   aws_access_key_id=<string>, aws_secret_access_key=<string>, aws_security_token=<string>
-      The principal's keys; unless given, those of the environment, of AWS' files
+      The principal's keys; by default, those of the environment, of AWS' files
       or of the instance.
 
   header_value=<string>
-      The server's name, if it asks for X-Vault-AWS-IAM-Server-ID.
+      The server's name, if it requires X-Vault-AWS-IAM-Server-ID.
 
   region=<string>
-      The region of STS to sign for; us-east-1 unless given.
+      The region of STS to sign for; us-east-1 by default.
 
   role=<string>
-      The role to use; the one that has the principal's name unless given.""",
+      The role to use; by default, the one with the principal's name.""",
     ),
     "cert": Method(
         _log_in_with_cert,
@@ -185,7 +185,7 @@ Configuration:
 Configuration:
 
   name=<string>
-      The certificate role to try; every role unless given.""",
+      The certificate role to try; every role by default.""",
     ),
     "approle": Method(
         _log_in_with_approle,
@@ -227,7 +227,7 @@ Configuration:
 Configuration:
 
   role=<string>
-      The role to use; the mount's default unless given.
+      The role to use; the mount's default role if omitted.
 
   port=<int>
       Where to listen; 8250 unless given.

@@ -13,7 +13,7 @@ MFA_STILL_REQUIRED: Final = (
     "The login needs a second factor before there is a token. Send mfa_request_id with a passcode for one method of "
     "each constraint to sys/mfa/validate."
 )
-_PUSH_SENT: Final = "The server asks for the confirmation now: answer on your device."
+_PUSH_SENT: Final = "A confirmation request was sent: approve it on your device."
 
 
 def complete_mfa(

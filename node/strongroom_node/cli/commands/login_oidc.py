@@ -47,7 +47,7 @@ class _Listener(ThreadingMixIn, TCPServer):
         try:
             return self.answers.get(timeout=CALLBACK_TIMEOUT_SECONDS)
         except Empty:
-            raise LoginFailed("nobody logged in within ten minutes") from None
+            raise LoginFailed("the login timed out after ten minutes") from None
         finally:
             self.shutdown()
 
@@ -70,7 +70,9 @@ class _Handler(BaseHTTPRequestHandler):
         found = {name: values[0] for name, values in parse_qs(text).items()}
         given, expected = found.get("state", ""), self.server.state
         is_ours = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(given.encode(), expected.encode())
-        page = _PAGE.format(text="Go on in the program in which you log in." if is_ours else "Nobody waits for this.")
+        page = _PAGE.format(
+            text="Return to your terminal to finish the login." if is_ours else "No login is waiting for this callback."
+        )
         self.send_response(200 if is_ours else 400)
         self.send_header("Content-Type", "text/html; charset=utf-8")
         self.send_header("Content-Length", str(len(page)))
@@ -111,7 +113,7 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
 
 def _complete_login(client: SyncClient, path: str, answer: dict[str, str], nonce: str) -> ResponseEnvelope | None:
     if "error" in answer:
-        raise LoginFailed(f"the provider refused: {answer['error'][:100]!r}")
+        raise LoginFailed(f"the provider rejected the login: {answer['error'][:100]!r}")
     query = {"state": answer["state"], "code": answer.get("code", ""), "client_nonce": nonce}
     if answer["method"] == "POST":
         client.call("POST", path, {**query, "id_token": answer.get("id_token", "")}, is_wrapped=False)

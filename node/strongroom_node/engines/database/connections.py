@@ -233,7 +233,7 @@ def _warn_if_moved(before: Config | None, config: Config) -> str:
     if not set(old.hosts).isdisjoint(new.hosts) or set(old.formatted_hosts.split(",")) <= set(config.moved_from):
         return ""
     return (
-        f"users that were made on {old.formatted_hosts} will be removed from {new.formatted_hosts} only: "
+        f"users that were created on {old.formatted_hosts} will be removed from {new.formatted_hosts} only: "
         "if the old server stays in use, write its connection_url again and revoke their leases first; otherwise write "
         f"moved_from={old.formatted_hosts}"
     )

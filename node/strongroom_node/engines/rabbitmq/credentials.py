@@ -101,6 +101,6 @@ PATHS = (
         where=Where.ACTIVE,
         answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
-        help="Make a user.",
+        help="Create a user.",
     ),
 )

@@ -77,7 +77,7 @@ class RabbitMQEngine(Engine):
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")
         if answer.status >= 300:
             raise BadRequest(
-                f"RabbitMQ refuses {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
+                f"RabbitMQ rejected {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
             )
 
 
@@ -96,7 +96,7 @@ async def send_request(connection: ConnectionConfig, method: str, *path: str, bo
         raise SystemUnreachable(f"status {answer.status}")
     if answer.status in {401, 403}:
         raise SystemRejected(
-            f"RabbitMQ refuses {connection.username}: {_extract_reason(answer) or f'status {answer.status}'}"
+            f"RabbitMQ rejected {connection.username}: {_extract_reason(answer) or f'status {answer.status}'}"
         )
     if answer.status == 404 and not _extract_reason(answer):
         # The 404 came from a proxy or another server, and must not be mistaken for "no such user".

@@ -29,7 +29,7 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         """Omit the private key."""
-        return f"<Stored authority {self.public.strip()}>"
+        return f"<Stored CA {self.public.strip()}>"
 
 
 CA: Final = Records("authority", StoredCA)

@@ -96,7 +96,7 @@ class JoinAdmission:
             await self._add_learner(candidate)
             credentials = self._authority.issue_credentials(candidate.node_id)
             if credentials is None:
-                raise Unavailable("the cluster has no certificate authority yet")
+                raise Unavailable("the cluster has no CA yet")
             grant = self._get_challenger().seal_grant(asked, candidate, credentials, self._log.members)
         except JoinRejected as error:
             self._repeats.log(_log.warning, "node not let in", node_id=candidate.node_id[:64], reason=str(error))

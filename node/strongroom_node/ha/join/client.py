@@ -190,7 +190,7 @@ def _decode_field(told: dict[str, Any], name: str) -> bytes:
             return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         pass
-    raise JoinUnavailable(f"the answer has no {name}")
+    raise JoinUnavailable(f"the response has no {name}")
 
 
 def _format_error(error: Exception) -> str:

@@ -254,7 +254,7 @@ def _read_body_length(headers: CIMultiDictProxy[str], *, is_11: bool) -> int | N
         if "Content-Length" in headers or not is_11:
             raise WireError(400, _MALFORMED)
         if codings != ["chunked"]:
-            raise WireError(501, "of transfer codings only chunked is known")
+            raise WireError(501, "only the chunked transfer coding is supported")
         return None
     declared = headers.get("Content-Length", "0")
     # int() would also take "+5", "5_0" and digits of other scripts

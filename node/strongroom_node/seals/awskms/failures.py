@@ -21,12 +21,12 @@ _REASONS: Final = {
     "DisabledException": "the key is disabled",
     "ExpiredToken": "the credentials have expired",
     "ExpiredTokenException": "the credentials have expired",
-    "InvalidClientTokenId": "the credentials are not known",
+    "InvalidClientTokenId": "the credentials are not recognized",
     "InvalidKeyUsageException": "the key is not one for encryption",
     "InvalidSignatureException": "the secret key is wrong, or the clock of this machine",
     "KMSInvalidStateException": "the key is disabled or will be deleted",
     "NotFoundException": "there is no such key in this region",
-    "UnrecognizedClientException": "the credentials are not known",
+    "UnrecognizedClientException": "the credentials are not recognized",
 }
 _UNANSWERED: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], type[SealError], str], ...]] = (
     (exceptions.ParamValidationError, SealConfigInvalid, "kms_key_id or a role is not in a form that AWS knows"),

@@ -74,7 +74,7 @@ async def _probe_database_servers(address: DatabaseAddress) -> str:
 
 def check_seal(config: ServerConfig) -> Iterator[Finding]:
     """Check that the seal can encrypt and decrypt a key."""
-    repair = "Look at the seal's stanza, at its key service, and at the way there. Until then the node stays sealed."
+    repair = "Check the seal's stanza, its key service, and the network path to it. Until then the node stays sealed."
     try:
         seal, _ = create_seals(config.seals, Metrics())
     except SealConfigInvalid as error:

@@ -59,7 +59,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         return
     if folder.is_dir() and (owner := folder.stat().st_uid) != os.geteuid():
         text = f"{folder} belongs to user {owner}, and this command is run by {os.geteuid()}"
-        yield warning("storage", text, "Run it as the user of the server: others have other rights.")
+        yield warning("storage", text, "Run it as the user of the server: other users have different permissions.")
     raft = None if config.storage is None else config.storage.raft
     if raft is not None and raft.node_id:
         try:

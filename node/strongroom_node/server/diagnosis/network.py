@@ -74,7 +74,7 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
         yield failure(about, f"its certificate expired on {ends:%Y-%m-%d}, so that no client connects", renew)
     elif certificate.not_valid_before_utc > now:
         text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
-        yield failure(about, text, "Look at the clock of this machine: timedatectl")
+        yield failure(about, text, "Check the clock of this machine: timedatectl")
     elif ends <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
         yield warning(about, f"its certificate expires on {ends:%Y-%m-%d}", renew)
     if public_host and not is_valid_for_host(certificate, public_host):

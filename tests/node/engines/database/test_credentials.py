@@ -286,7 +286,7 @@ async def test_a_connection_that_moves_away_from_its_users_says_so(node, postgre
     if is_deleted:
         await node.ask("delete", "database/config/pg")
     moved = await connect(node, other, verify_connection=False)
-    begin = f"users that were made on {postgres.address} will be removed from {other} only: "
+    begin = f"users that were created on {postgres.address} will be removed from {other} only: "
     assert moved.warnings[0].startswith(begin)
     assert await connect(node, f"{other},{postgres.address}") is None  # one server more
     await revoke(node, made)

@@ -21,7 +21,7 @@ async def test_refused_connections(node, rabbitmq):
 
 async def test_a_connection_is_tried_first(node, rabbitmq):
     for changes, reason in (
-        ({"password": "x"}, "RabbitMQ refuses vault: Login failed"),
+        ({"password": "x"}, "RabbitMQ rejected vault: Login failed"),
         ({"connection_uri": f"http://127.0.0.1:{free_port()}"}, "cannot connect: connection refused"),
         ({"connection_uri": f"{rabbitmq.address}/x"}, "connection_uri does not point to the management API"),
     ):

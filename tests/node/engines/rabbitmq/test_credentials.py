@@ -102,7 +102,7 @@ async def test_a_wrong_administrator_is_the_operators_to_mend(node, rabbitmq):
     )
     refusal = await node.refusal("read", "rabbitmq/creds/app")
     assert isinstance(refusal, SystemRejected)
-    assert refusal.messages == ("RabbitMQ refuses vault: Login failed",)
+    assert refusal.messages == ("RabbitMQ rejected vault: Login failed",)
 
 
 async def test_a_user_is_not_taken_for_removed_because_somebody_else_answers(node, rabbitmq):

@@ -180,7 +180,9 @@ KEY_FIELDS: Final[dict[str, Field]] = {
 
 PATHS = (
     Path("keys", fields=PAGE_FIELDS, list=list_keys, help="List the keys."),
-    Path("keys/generate/{exported}", fields=KEY_FIELDS, update=generate, answer=responses.NEW_KEY, help="Make a key."),
+    Path(
+        "keys/generate/{exported}", fields=KEY_FIELDS, update=generate, answer=responses.NEW_KEY, help="Generate a key."
+    ),
     Path(
         "keys/import",
         fields={"key_name": Text("Name of the key."), "pem_bundle": Text("The private key in PEM.", secret=True)},

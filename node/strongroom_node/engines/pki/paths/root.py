@@ -220,7 +220,7 @@ _CSR: Final[dict[str, Field]] = {
 
 PATHS = (
     *(
-        Path(pattern, fields=_ROOT, update=generate_root, answer=responses.ROOT, help="Make a root.")
+        Path(pattern, fields=_ROOT, update=generate_root, answer=responses.ROOT, help="Generate a root CA.")
         for pattern in ("root/generate/{exported}", "root/rotate/{exported}", "issuers/generate/root/{exported}")
     ),
     *(
