@@ -40,6 +40,7 @@ from strongroom_cluster.raft.restore.installation import (
     finish_installation,
 )
 from strongroom_cluster.raft.restore.quorum_recovery import (
+    QuorumRecovery,
     QuorumRecoveryRejected,
     begin_quorum_recovery,
     end_quorum_recovery,
@@ -303,13 +304,7 @@ def _open_store(
             mark=mark,
             trailing_entries=settings.trailing_entries,
         )
-        stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
-        known = stored if consensus.latest_members is None else _decode_stored_members(consensus.latest_members[1])
-        begin_quorum_recovery(path, settings.node_id, known, consensus.last_index, clock())
-        rescue = load_quorum_recovery(path, stored)
-        _handle_missing_entries(
-            consensus, is_alone=set(known.voters) == {settings.node_id}, is_rescued=rescue is not None
-        )
+        rescue = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
         reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
         place = RaftContext(
             name=settings.node_id,
@@ -332,6 +327,18 @@ def _open_store(
     log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(folder, backend, journal, checkpointer)
     return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, answer)
+
+
+def _prepare_recovery(
+    path: Path, node_id: str, machine: StateMachine, consensus: RaftJournal, now: float
+) -> QuorumRecovery | None:
+    """Begin or resume a recovery from `peers.json`, if there is one, and handle missing acknowledged entries."""
+    stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
+    members = stored if consensus.latest_members is None else _decode_stored_members(consensus.latest_members[1])
+    begin_quorum_recovery(path, node_id, members, consensus.last_index, now)
+    rescue = load_quorum_recovery(path, stored)
+    _handle_missing_entries(consensus, is_alone=set(members.voters) == {node_id}, is_rescued=rescue is not None)
+    return rescue
 
 
 def _decode_stored_members(stored: bytes | None) -> Members:
