@@ -1,7 +1,8 @@
-"""House rules that no linter knows: sizes, leftovers, the mirror of tests, and documents that tell the truth about the tree."""
+"""Conventions that no linter checks: sizes, vocabulary, leftovers, the mirror of tests, and links in documents."""
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,6 +22,13 @@ OUTSIDE = {".git", ".venv", ".cache", "node_modules", "run", "build", "dist", "_
 LEFTOVERS = re.compile(
     rf"\b({'TO' + 'DO'}|{'FIX' + 'ME'}|{'X' * 3}|{'HA' + 'CK'})\b|raise {'NotImplemented' + 'Error'}"
 )
+PARAPHRASES = re.compile(r"\b(nobody|somebody|whoever|anew|under way|takes? back)\b", re.IGNORECASE)
+LOG_EVENT = re.compile(r'log\.(debug|info|warning|error)\("[^"]*"')
+"""Log events keep their released wording, because operators' alerts match it."""
+VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
+PACKAGE_MODULES_MAX = 25
+FLAT_PACKAGES = {"sdk", "system", "commands"}
+"""Plain lists, with one file for each route or command; and the SDK, whose module paths are released."""
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 
@@ -54,6 +62,23 @@ def test_no_function_is_long() -> None:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
     }
     assert not {name: lines for name, lines in lengths.items() if lines > FUNCTION_LINES_MAX}
+
+
+def test_no_package_is_crowded() -> None:
+    sizes = Counter(path.parent for _, path in modules() if path.name != "__init__.py")
+    crowded = {shown(package): size for package, size in sizes.items() if size > PACKAGE_MODULES_MAX}
+    assert not {package: size for package, size in crowded.items() if Path(package).name not in FLAT_PACKAGES}
+
+
+def test_source_uses_the_technical_terms() -> None:
+    found = [
+        f"{shown(path)}:{number}"
+        for _, path in modules()
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if PARAPHRASES.search(LOG_EVENT.sub("", line))
+        or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
+    ]
+    assert not found
 
 
 def test_nothing_is_left_for_later() -> None:
