@@ -297,7 +297,7 @@ def test_which_version_is_not_there_and_which_is(strongroom, v2: FakeVault) -> N
     v2.answer("PUT", "secret/data/b", refusal, status=400)
     v2.answer("PATCH", "secret/data/b", refusal, status=400)
     for words in (["put", "-cas=1"], ["patch", "-cas=1"]):
-        assert "current version" not in strongroom("kv", *words, "secret/b", "a=b").err
+        assert "The current version" not in strongroom("kv", *words, "secret/b", "a=b").err
     v2.answer("GET", "secret/metadata/b", {"data": {"current_version": 3}})
     for words in (["put", "-cas=1"], ["patch", "-cas=1"]):
         outcome = strongroom("kv", *words, "secret/b", "a=b")

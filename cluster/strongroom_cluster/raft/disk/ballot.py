@@ -66,7 +66,7 @@ class FileBallot:
             case _:
                 raise JournalCorrupt(
                     f"{self._path} is corrupt; the node could vote twice, so it does not start: let it rejoin its"
-                    " cluster with an empty folder"
+                    " cluster with an empty directory"
                 )
 
     def save(self, term: int, vote: str | None) -> None:

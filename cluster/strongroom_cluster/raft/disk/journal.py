@@ -22,7 +22,7 @@ TRAILING_BYTES: Final = 64 << 20
 
 _ADVICE: Final = (
     "acknowledged entries are missing, so the node does not start; remove it from its cluster and let it rejoin with an"
-    " empty folder"
+    " empty directory"
 )
 
 
