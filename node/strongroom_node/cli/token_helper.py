@@ -7,7 +7,6 @@ from typing import Protocol
 from strongroom_client.decoding import decode_document
 from strongroom_client.environment import variable
 from strongroom_client.errors import ClientError
-from strongroom_client.files import write_atomically
 
 TOKEN_FILE = ".vault-token"
 CONFIG_FILE = ".vault"
@@ -56,6 +55,8 @@ class FileTokenHelper:
 
     def store(self, token: str) -> None:
         """Write a new file that only its owner can read."""
+        from strongroom_client.files import write_atomically  # only a login needs it
+
         try:
             write_atomically(self.path, token.encode(), 0o600)
         except OSError as error:
