@@ -73,17 +73,17 @@ def assess_health(
     peers: Iterable[PeerStatus], before: Mapping[str, NodeHealth], config: AutopilotConfig, last_index: int, now: float
 ) -> dict[str, NodeHealth]:
     """Compute the health of every node. `last_index` is the active node's last index."""
-    found = {}
+    health = {}
     for peer in peers:
         is_healthy = peer.is_leader or (
             peer.last_index > 0  # never promote a node that has not connected: as a voter it could no longer join
             and peer.silence_seconds <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )
-        known = before.get(peer.node_id)
-        is_news = known is None or known.is_healthy is not is_healthy
-        found[peer.node_id] = NodeHealth(is_healthy, now if is_news or known is None else known.since)
-    return found
+        previous = before.get(peer.node_id)
+        is_news = previous is None or previous.is_healthy is not is_healthy
+        health[peer.node_id] = NodeHealth(is_healthy, now if is_news or previous is None else previous.since)
+    return health
 
 
 def choose_membership_change(
@@ -92,8 +92,8 @@ def choose_membership_change(
     """Return the next membership change, or None."""
     seen = sorted(peers, key=lambda peer: peer.node_id)
     for peer in seen:
-        known = health[peer.node_id]
-        is_stable = known.is_healthy and now - known.since >= config.stabilization_seconds
+        peer_health = health[peer.node_id]
+        is_stable = peer_health.is_healthy and now - peer_health.since >= config.stabilization_seconds
         if not peer.is_voter and peer.may_vote and is_stable:
             return PromoteLearner(peer.node_id)
     return _choose_dead_peer(seen, health, config) if config.cleanup_dead_servers else None

@@ -29,10 +29,10 @@ RETRY_SECONDS: Final = 30.0
 JOURNAL_BYTES_MIN: Final = 64 << 20
 
 
-def list_checkpoints(folder: Path) -> dict[int, Path]:
+def list_checkpoints(directory: Path) -> dict[int, Path]:
     """Return the checkpoints in a store's directory, keyed by their applied index."""
-    found = {path.name.removeprefix(CHECKPOINT_PREFIX): path for path in folder.glob(CHECKPOINT_PREFIX + "*")}
-    return {int(name): path for name, path in found.items() if name.isdecimal() and (path / DATA_FILE).exists()}
+    paths = {path.name.removeprefix(CHECKPOINT_PREFIX): path for path in directory.glob(CHECKPOINT_PREFIX + "*")}
+    return {int(name): path for name, path in paths.items() if name.isdecimal() and (path / DATA_FILE).exists()}
 
 
 class Checkpointer:
@@ -92,15 +92,15 @@ class Checkpointer:
             await asyncio.sleep(0)
         self._executor.shutdown(wait=True)
 
-    def _finish(self, snapshot: LMDBSnapshot, index: int, written: int, made: asyncio.Future[bool]) -> None:
+    def _finish(self, snapshot: LMDBSnapshot, index: int, written: int, outcome: asyncio.Future[bool]) -> None:
         snapshot.release()
         self._running = None
         self._pace.is_shared = False
-        error = made.exception()
+        error = outcome.exception()
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), again_seconds=RETRY_SECONDS)
             self._again_at = _get_loop_time() + RETRY_SECONDS
-        elif made.result():
+        elif outcome.result():
             _log.info("checkpoint made", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
@@ -108,15 +108,15 @@ class Checkpointer:
             self._executor.submit(_delete_files, paths)
 
 
-def create_checkpoint(folder: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
+def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
     """Copy a snapshot, verify and rename the copy, then delete older checkpoints. Return False if stopped.
 
     Newer checkpoints are kept, because another node's snapshot may have been installed in the meantime. A failed copy
     is deleted, because it would occupy the space that the next attempt needs.
     """
-    if index in list_checkpoints(folder):
+    if index in list_checkpoints(directory):
         return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
-    draft = folder / _DRAFT
+    draft = directory / _DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     try:
         draft.mkdir(mode=0o700)
@@ -124,13 +124,13 @@ def create_checkpoint(folder: Path, snapshot: LMDBSnapshot, index: int, is_stopp
             return False
         _require_index(draft, index)
         sync_directory(draft)
-        target = folder / f"{CHECKPOINT_PREFIX}{index:020d}"
+        target = directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
         draft.rename(target)
     finally:
         shutil.rmtree(draft, ignore_errors=True)
-    sync_directory(folder)
-    for other, path in list_checkpoints(folder).items():
+    sync_directory(directory)
+    for other, path in list_checkpoints(directory).items():
         if other < index:
             shutil.rmtree(path)
     return True
@@ -140,16 +140,16 @@ def _get_loop_time() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _require_index(folder: Path, index: int) -> None:
+def _require_index(directory: Path, index: int) -> None:
     """Raise StoreCorrupt unless the copy opens and has the expected applied index."""
-    copy = LMDBBackend(folder, read_only=True)
+    copy = LMDBBackend(directory, read_only=True)
     try:
-        found = StateMachine(copy).applied_index
+        applied_index = StateMachine(copy).applied_index
     finally:
         copy.close()
-    (folder / "lock.mdb").unlink(missing_ok=True)
-    if found != index:
-        raise StoreCorrupt(f"{folder} holds index {found} instead of {index}")
+    (directory / "lock.mdb").unlink(missing_ok=True)
+    if applied_index != index:
+        raise StoreCorrupt(f"{directory} holds index {applied_index} instead of {index}")
 
 
 def _delete_files(paths: list[Path]) -> None:

@@ -278,8 +278,8 @@ def _read_challenge(cipher: AEAD, challenge: bytes) -> tuple[bytes, str, float]:
 
 
 def _compute_proof(nonce: bytes, candidate: JoinCandidate) -> bytes:
-    said = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
-    return hmac.digest(nonce, said, "sha256")
+    message = codec.pack([_PROOF, candidate.node_id, candidate.address, candidate.non_voter])
+    return hmac.digest(nonce, message, "sha256")
 
 
 def _build_associated_data(challenge: bytes, node_id: str) -> bytes:

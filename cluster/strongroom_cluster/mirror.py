@@ -59,16 +59,16 @@ class MirrorLog:
 
     async def _confirm_era(self) -> None:
         """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
-        found = await self._ask()
-        if found == self.era:
+        read_index = await self._ask()
+        if read_index == self.era:
             return
         async with self._reopening:
-            while found != self.era:
+            while read_index != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
-                before, found = found, await self._ask()
-                if found == before:
-                    self.era = found
+                before, read_index = read_index, await self._ask()
+                if read_index == before:
+                    self.era = read_index
                     self.poll_changes()
                     for listener in self.on_replaced:
                         listener()

@@ -99,11 +99,11 @@ class StoreDirectory:
         marker = self.read_marker()
         names = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first = int(names[0].stem) if names and names[0].stem.isdecimal() else None
-        newest = max(list_checkpoints(self.path), default=None)
+        latest = max(list_checkpoints(self.path), default=None)
         has_live = (self.live / DATA_FILE).exists()
-        source = choose_store_source(marker, read_boot_id(), newest, has_live=has_live, journal_first=first)
+        source = choose_store_source(marker, read_boot_id(), latest, has_live=has_live, journal_first=first)
         if source is not StoreSource.LIVE:
-            self._rebuild_live_store(None if newest is None else list_checkpoints(self.path)[newest])
+            self._rebuild_live_store(None if latest is None else list_checkpoints(self.path)[latest])
         return source, marker is not None and marker.is_clean
 
     def read_marker(self) -> StateMarker | None:

@@ -43,9 +43,9 @@ def build_segment_header(first: int) -> bytes:
     return head + _CRC.pack(crc32(head))
 
 
-def segment_path(folder: Path, first: int) -> Path:
+def segment_path(directory: Path, first: int) -> Path:
     """Return the path of the segment that starts at index `first`."""
-    return folder / f"{first:020d}.log"
+    return directory / f"{first:020d}.log"
 
 
 def read_first_index(path: Path, buffer: bytes) -> int:

@@ -134,42 +134,43 @@ def open_store(
     if path is None:
         memory = InmemBackend()
         return LocalStore(memory, LocalLog(MemoryJournal(), StateMachine(memory), on_failure), clock)
-    folder = StoreDirectory(path)
+    directory = StoreDirectory(path)
     try:
-        backend, journal = _open_files(folder)
+        backend, journal = _open_files(directory)
     except JournalCorrupt as error:
-        folder.unlock()
+        directory.unlock()
         raise StoreCorrupt(str(error)) from error
     except BaseException:
-        folder.unlock()
+        directory.unlock()
         raise
     machine = StateMachine(backend)
     log = LocalLog(journal, machine, on_failure)
     checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, pace=log.pace)
     log.after_apply(checkpointer.after_apply)
-    return LocalStore(backend, log, clock, StoreFiles(folder, backend, journal, checkpointer))
+    return LocalStore(backend, log, clock, StoreFiles(directory, backend, journal, checkpointer))
 
 
-def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
+def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
     """Open the live store and the journal, and check that they match. Raises StoreCorrupt or JournalCorrupt."""
-    source, was_clean = folder.prepare()
+    source, was_clean = directory.prepare()
     if source in {StoreSource.CHECKPOINT, StoreSource.JOURNAL}:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
     if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
-        FileJournal(folder.journal, create=True).close()
+        FileJournal(directory.journal, create=True).close()
     with ExitStack() as undo:
-        backend = LMDBBackend(folder.live)
+        backend = LMDBBackend(directory.live)
         undo.callback(backend.close)
         applied = StateMachine(backend).applied_index
         trusted = applied if source is StoreSource.LIVE else 0
-        journal = FileJournal(folder.journal, trusted_index=trusted, rewrite=not was_clean)
+        journal = FileJournal(directory.journal, trusted_index=trusted, rewrite=not was_clean)
         undo.callback(journal.close)
         if journal.last_index < applied:
             raise StoreCorrupt(
-                f"{folder.journal} ends at {journal.last_index}, but {folder.live} has applied {applied}: files are"
+                f"{directory.journal} ends at {journal.last_index}, but {directory.live} has applied"
+                f" {applied}: files are"
                 " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
             )
-        folder.write_marker(is_clean=False)
+        directory.write_marker(is_clean=False)
         undo.pop_all()
     return backend, journal

@@ -45,11 +45,11 @@ class ExportedState(NamedTuple):
 def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
     at, term = _APPLIED.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED.size))
-    moment = backend.open_read_view()
+    read_view = backend.open_read_view()
     try:
-        yield ExportedState(moment, at, term)
+        yield ExportedState(read_view, at, term)
     finally:
-        moment.close()
+        read_view.close()
 
 
 def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ()) -> None:
@@ -57,7 +57,7 @@ def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ())
 
     The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.
     """
-    folder = StoreDirectory(path)
+    directory = StoreDirectory(path)
     try:
         draft = path / _DRAFT
         shutil.rmtree(draft, ignore_errors=True)  # left by an interrupted migration
@@ -77,16 +77,16 @@ def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ())
         for made in (draft / "journal", checkpoint, live):
             made.rename(path / made.name)
         draft.rmdir()
-        folder.write_marker(is_clean=True)
+        directory.write_marker(is_clean=True)
     finally:
-        folder.unlock()
+        directory.unlock()
 
 
 _EMPTY: Final = frozenset({"lock", "node-id", "lost+found"})
 
 
-def _write_store(folder: Path, state: ExportedState, own: Sequence[Change]) -> None:
-    store = LMDBBackend(folder)
+def _write_store(directory: Path, state: ExportedState, own: Sequence[Change]) -> None:
+    store = LMDBBackend(directory)
     try:
         records = state.records()
         while run := list(islice(records, _RUN_RECORDS)):
@@ -95,4 +95,4 @@ def _write_store(folder: Path, state: ExportedState, own: Sequence[Change]) -> N
         store.sync()
     finally:
         store.close()
-    (folder / "lock.mdb").unlink(missing_ok=True)
+    (directory / "lock.mdb").unlink(missing_ok=True)

@@ -18,17 +18,17 @@ def is_disk_full_error(error: BaseException | None) -> bool:
     return isinstance(error, StoreFull) or (isinstance(error, OSError) and error.errno in _FULL)
 
 
-def free_bytes(folder: Path) -> int:
+def free_bytes(directory: Path) -> int:
     """Return the free bytes on a directory's file system, ignoring quotas."""
-    space = os.statvfs(folder)
+    space = os.statvfs(directory)
     return space.f_bavail * space.f_frsize
 
 
-def has_space_for(folder: Path, size: int) -> bool:
+def has_space_for(directory: Path, size: int) -> bool:
     """Return whether a file of `size` bytes fits in the directory. Raises OSError for other failures."""
-    if free_bytes(folder) < size:
+    if free_bytes(directory) < size:
         return False
-    probe = folder / "probe.new"
+    probe = directory / "probe.new"
     try:
         handle = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         try:
@@ -43,9 +43,9 @@ def has_space_for(folder: Path, size: int) -> bool:
     return True
 
 
-def sync_directory(folder: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Sync a directory so that its entries are durable."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(handle)
     finally:

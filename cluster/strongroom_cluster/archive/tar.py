@@ -33,10 +33,10 @@ class ArchiveInvalid(ClusterError):
     """The input is not a valid, complete archive. The message is meant for the operator."""
 
 
-def build_header(name: str, size: int, made: int) -> bytes:
-    """Build the header of a file with mode 0600. `made` is its modification time in Unix seconds."""
+def build_header(name: str, size: int, mtime: int) -> bytes:
+    """Build the header of a file with mode 0600. `mtime` is its modification time in Unix seconds."""
     info = tarfile.TarInfo(name)
-    info.size, info.mtime, info.mode = size, made, 0o600
+    info.size, info.mtime, info.mode = size, mtime, 0o600
     return info.tobuf(tarfile.GNU_FORMAT)  # the format that fits sizes above 8 GiB in one block
 
 

@@ -70,7 +70,7 @@ class UnpackedArchive:
 def unpack_archive(
     file: Path,
     draft: StageDraft,
-    present: RestoreContext,
+    context: RestoreContext,
     judge: Callable[[Get], None],
     *,
     is_forced: bool,
@@ -85,7 +85,7 @@ def unpack_archive(
     require_space(draft.folder, file.stat().st_size)
     parser = SnapshotParser()
     limit = draft.free_bytes() - SPARE_BYTES
-    reader = ArchiveReader(lambda data: _stage_records(parser, draft, present, data), max(limit, 0))
+    reader = ArchiveReader(lambda data: _stage_records(parser, draft, context, data), max(limit, 0))
     try:
         with file.open("rb") as opened:
             while data := opened.read(_CHUNK_BYTES):
@@ -95,20 +95,20 @@ def unpack_archive(
         contents = reader.finish()
     except (SnapshotInvalid, lmdb.Error) as error:
         raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
-    if contents.format > present.format:
+    if contents.format > context.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
     if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
         raise ArchiveInvalid(
             f"{layout.STATE_FILE} is truncated, or its index or term differs from that in {layout.META_FILE}"
         )
-    keyring = _decrypt_keyring(draft.store.get, present.root_key)
+    keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if keyring is None and not is_forced:
         raise ArchiveKeysMismatch("the snapshot was created with different keys")
-    if not is_forced and not layout.is_sealed_by(present.root_key, contents.sums, contents.sealed):
+    if not is_forced and not layout.is_sealed_by(context.root_key, contents.sums, contents.sealed):
         raise ArchiveInvalid("the snapshot was modified without its keys: the MAC of its checksums is invalid")
     judge(draft.store.get)
     if keyring is not None:
-        _add_carried_records(draft, keyring, present)
+        _add_carried_records(draft, keyring, context)
     draft.finish()
     return UnpackedArchive(contents, keyring is not None)
 
@@ -118,27 +118,27 @@ _COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLA
 _COUNT_MAX: Final = 1 << 62
 
 
-def _stage_records(parser: SnapshotParser, draft: StageDraft, present: RestoreContext, data: bytes) -> None:
+def _stage_records(parser: SnapshotParser, draft: StageDraft, context: RestoreContext, data: bytes) -> None:
     """Validate and stage the records that `data` completes."""
-    kept = []
+    records = []
     for key, record in parser.feed(data):
         if key.startswith(RESERVED):
             if key not in _COUNTERS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _COUNT_MAX:
                 raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
-            kept.append((key, record))
+            records.append((key, record))
             continue
         if len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
             raise ArchiveInvalid("the snapshot holds a record that no store would")
-        if key.startswith(present.own):
+        if key.startswith(context.own):
             continue
         changed: int = INDEX.unpack_from(record)[0]
         if changed > parser.index:
             raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
-        if changed > present.index:
-            record = INDEX.pack(present.index) + record[FLAGS_OFFSET:]  # noqa: PLW2901  -- the same record, with its index
-        kept.append((key, record))
-    if kept:
-        draft.append(kept)
+        if changed > context.index:
+            record = INDEX.pack(context.index) + record[FLAGS_OFFSET:]  # noqa: PLW2901  -- the same record, with its index
+        records.append((key, record))
+    if records:
+        draft.append(records)
 
 
 def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
@@ -154,12 +154,12 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _add_carried_records(draft: StageDraft, keyring: Keyring, present: RestoreContext) -> None:
+def _add_carried_records(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:
     """Add the carried records to the draft, encrypted with the archive's active key."""
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
-    start = INDEX.pack(present.index) + bytes([FLAGS_BARRIER])
+    start = INDEX.pack(context.index) + bytes([FLAGS_BARRIER])
     draft.put(
         (path.encode(), start + seal_frame(cipher, active.term, path.encode(), value))
-        for path, value in present.carried.items()
+        for path, value in context.carried.items()
     )

@@ -37,13 +37,13 @@ class ArchiveWriter:
 
     def __init__(
         self,
-        moment: ReadView,
+        read_view: ReadView,
         position: tuple[int, int],
         members: Members,
         facts: ArchiveOrigin,
         seal: SumsSealer,
     ) -> None:
-        self._moment = moment
+        self._moment = read_view
         self._position = position
         self._members = members
         self._facts = facts

@@ -91,15 +91,15 @@ class LogCompactor:
             self._begins_at = applied - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return
-        place, applied = self._copy.position, self._copy.applied_bytes
-        moment = self._copy.backend.open_read_view()
+        position, applied = self._copy.position, self._copy.applied_bytes
+        read_view = self._copy.backend.open_read_view()
         try:
-            made = await self._states.upload(session, moment.items(), place.index, place.term)
+            made = await self._states.upload(session, read_view.items(), position.index, position.term)
         finally:
-            moment.close()
+            read_view.close()
         await self._states.commit(session, made)
         self._begins_at = applied
-        await self._states.delete_obsolete(session, place.index, self._trailing_entries, self._log_bytes_min)
+        await self._states.delete_obsolete(session, position.index, self._trailing_entries, self._log_bytes_min)
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:

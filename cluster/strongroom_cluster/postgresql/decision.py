@@ -48,21 +48,22 @@ class LogExtent:
     term: int | None  # None if that entry is no longer in the log
 
 
-def describe_divergence(place: CopyPosition, extent: LogExtent, folder: str) -> str:
+def describe_divergence(position: CopyPosition, extent: LogExtent, folder: str) -> str:
     """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
 
     A diverged copy must not serve requests.
     """
-    if place.history and place.history != extent.history:
+    if position.history and position.history != extent.history:
         what = "this node's local copy was created from a different database"
-    elif place.index > extent.last_index:
+    elif position.index > extent.last_index:
         what = (
-            f"this node has applied entry {place.index}, and the database ends at {extent.last_index}: it was restored"
+            f"this node has applied entry {position.index}, and the database ends at"
+            f" {extent.last_index}: it was restored"
             " from a backup, or lost what it had acknowledged when another server took over"
         )
-    elif place.index and extent.term not in {None, place.term}:
+    elif position.index and extent.term not in {None, position.term}:
         what = (
-            f"entry {place.index} is another one in the database, which ends at {extent.last_index}, than in this"
+            f"entry {position.index} is another one in the database, which ends at {extent.last_index}, than in this"
             " node's copy: the database was restored from a backup, or lost entries when another server took over"
         )
     else:

@@ -25,15 +25,15 @@ COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 """The prefix of an entry that holds a command."""
 
 
-def open_backend(folder: StoreDirectory) -> LMDBBackend:
+def open_backend(directory: StoreDirectory) -> LMDBBackend:
     """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
-    marker = folder.read_marker()
-    if folder.live.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
+    marker = directory.read_marker()
+    if directory.live.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
         _log.warning("local copy not trusted after a restart of the machine, it is loaded anew")
-        shutil.rmtree(folder.live, ignore_errors=True)
-    folder.live.mkdir(mode=0o700, exist_ok=True)
-    folder.write_marker(is_clean=False)
-    return LMDBBackend(folder.live)
+        shutil.rmtree(directory.live, ignore_errors=True)
+    directory.live.mkdir(mode=0o700, exist_ok=True)
+    directory.write_marker(is_clean=False)
+    return LMDBBackend(directory.live)
 
 
 class LocalCopy:

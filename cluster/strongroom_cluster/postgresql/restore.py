@@ -45,13 +45,13 @@ class DatabaseRestorer:
         write_restore_metadata(draft.whole, self._backend, 0, 0)
         store = LMDBBackend(draft.whole)
         try:
-            moment = store.open_read_view()
+            read_view = store.open_read_view()
             session = await self._database.open()
             try:
-                state = await self._states.upload(session, moment.items(), 0, 0)
+                state = await self._states.upload(session, read_view.items(), 0, 0)
             finally:
                 session.terminate()
-                moment.close()
+                read_view.close()
         except (DatabaseUnreachable, DatabaseRejected) as error:
             raise ProposalRejected(f"the database did not store the snapshot: {error}") from error
         finally:

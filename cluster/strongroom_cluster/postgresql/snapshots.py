@@ -120,9 +120,9 @@ class DatabaseSnapshots:
                 return folder / DATA_FILE
             missed = state
 
-    async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, folder: Path) -> bool:
+    async def _fetch(self, session: DatabaseSession, state: StoredSnapshot, directory: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        draft, parser = await self._run(_create_draft, folder), SnapshotParser()
+        draft, parser = await self._run(_create_draft, directory), SnapshotParser()
         try:
             for part in range(state.parts):
                 rows = await session.query(self._database.statements.get_part, state.id, part)
@@ -146,10 +146,10 @@ class DatabaseSnapshots:
         self._executor.shutdown(wait=True)
 
 
-def _create_draft(folder: Path) -> LMDBBackend:
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(mode=0o700)
-    return LMDBBackend(folder)
+def _create_draft(directory: Path) -> LMDBBackend:
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    return LMDBBackend(directory)
 
 
 def _append_records(parser: SnapshotParser, draft: LMDBBackend, data: bytes) -> None:

@@ -112,8 +112,8 @@ class PostgresqlStore:
 
     def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
-        place = self._copy.position
-        return self.backend.open_read_view(), place.index, place.term
+        position = self._copy.position
+        return self.backend.open_read_view(), position.index, position.term
 
     async def import_state(self, records: Iterator[tuple[bytes, bytes]], at: int, term: int) -> None:
         """Store the state of another storage as a snapshot. This node must be the leader. Raises StorageError."""
@@ -198,15 +198,15 @@ def open_postgresql_store(
     StoreLocked, StoreCorrupt, or NameInvalid for an invalid table name.
     """
     build_statements(settings.table)  # reject a bad name before the directory is locked
-    folder = StoreDirectory(path / LOCAL_COPY_DIRECTORY)
+    directory = StoreDirectory(path / LOCAL_COPY_DIRECTORY)
     try:
-        backend = open_backend(folder)
+        backend = open_backend(directory)
     except BaseException:
-        folder.unlock()
+        directory.unlock()
         raise
     copy = LocalCopy(backend)
     database = DatabaseConnector(
-        settings.database, settings.table, lambda: copy.position, folder.path, settings.node_id
+        settings.database, settings.table, lambda: copy.position, directory.path, settings.node_id
     )
     lead = LeaderLease(database, settings.node_id, settings.address)
     states = DatabaseSnapshots(database, lambda: lead.term)
@@ -228,11 +228,11 @@ def open_postgresql_store(
                 return
             opened = session or await database.open()
             try:
-                file = await states.load(opened, folder.path / LOADING_DIRECTORY, above=copy.position.index)
+                file = await states.load(opened, directory.path / LOADING_DIRECTORY, above=copy.position.index)
             finally:
                 if session is None:
                     opened.terminate()
             copy.replace(file, is_restored=session is None)
 
     log = PostgresqlLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
-    return PostgresqlStore(settings, StoreFiles(folder, backend), copy, database, log, answer, clock, states)
+    return PostgresqlStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)

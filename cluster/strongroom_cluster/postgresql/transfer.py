@@ -36,8 +36,8 @@ async def open_database_state(settings: PostgresqlSettings) -> AsyncIterator[Exp
 @asynccontextmanager
 async def hold_leadership(settings: PostgresqlSettings) -> AsyncIterator[PostgresqlStore]:
     """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
-    with TemporaryDirectory(prefix="strongroom-") as folder:
-        store = open_postgresql_store(Path(folder), settings)
+    with TemporaryDirectory(prefix="strongroom-") as directory:
+        store = open_postgresql_store(Path(directory), settings)
         try:
             await store.start()
             store.log.start_campaigning()

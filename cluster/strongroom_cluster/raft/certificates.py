@@ -155,8 +155,8 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
     chosen = protocols.get(tls.selected_alpn_protocol() or "")
     if chosen is None:
         raise CertificateInvalid("the other side speaks another protocol or version")
-    shown = tls.getpeercert() or {}
-    names = shown.get("subjectAltName", ())
+    certificate = tls.getpeercert() or {}
+    names = certificate.get("subjectAltName", ())
     match names:
         case (("DNS", str(name)),) if name:
             return name, chosen

@@ -84,11 +84,11 @@ class ClusterConfiguration:
 
     def adopt_latest(self) -> None:
         """Adopt the latest configuration in the log, or the state machine's if the log has none."""
-        newest = self._context.journal.latest_members
-        if newest == self._seen:
+        latest = self._context.journal.latest_members
+        if latest == self._seen:
             return
-        self._seen = newest
-        self._members_at, stored = (0, self._context.machine.members()) if newest is None else newest
+        self._seen = latest
+        self._members_at, stored = (0, self._context.machine.members()) if latest is None else latest
         members = Members() if stored is None else decode_members(stored)
         if self.rescue is not None and not self.rescue.is_superseded_by(members):
             self._members_at, members = 0, self.rescue.members
@@ -131,10 +131,10 @@ class ClusterConfiguration:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= LATEST_FORMAT and self.rescue is None:
             return None
-        known = find_common_format(self.members, self._context.name, self.connected)
+        common_format = find_common_format(self.members, self._context.name, self.connected)
         is_decided = self._context.journal.members_index <= self._raft.commit_index
-        if is_decided and (self.is_recovering_quorum or known > self.members.format):
-            return replace(self.members, format=known)
+        if is_decided and (self.is_recovering_quorum or common_format > self.members.format):
+            return replace(self.members, format=common_format)
         return None
 
     def end_quorum_recovery(self) -> None:
@@ -166,14 +166,14 @@ class ClusterConfiguration:
 
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
-        raft, members, moment = self._raft, self.members, now()
+        raft, members, current_time = self._raft, self.members, now()
         last_index = self._context.journal.last_index
-        found = [PeerStatus(self._context.name, self.is_voter, raft.is_leader, 0.0, last_index)]
+        statuses = [PeerStatus(self._context.name, self.is_voter, raft.is_leader, 0.0, last_index)]
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
-                silence = moment - raft.get_last_response_time(name, moment)
-                found.append(PeerStatus(name, name in members.voters, False, silence, peer.acked))
-        return found
+                silence = current_time - raft.get_last_response_time(name, current_time)
+                statuses.append(PeerStatus(name, name in members.voters, False, silence, peer.acked))
+        return statuses
 
     def begin_term(self) -> None:
         """Reset the followers' progress: acks from earlier terms are not valid in this one."""
@@ -189,12 +189,12 @@ class ClusterConfiguration:
         """
         return peer not in self.leaving or self._raft.commit_index >= self._members_at
 
-    def release_removed_peers(self, moment: float) -> None:
+    def release_removed_peers(self, current_time: float) -> None:
         """Disconnect from removed nodes that have received their removal or can no longer receive it."""
         gone = {
             name
             for name, (_, deadline) in self.leaving.items()
-            if not self._raft.is_leader or deadline <= moment or self.progress[name].acked >= self._members_at
+            if not self._raft.is_leader or deadline <= current_time or self.progress[name].acked >= self._members_at
         }
         if gone:
             self.leaving = {name: left for name, left in self.leaving.items() if name not in gone}

@@ -147,15 +147,15 @@ class RaftCore:
         self.configuration.adopt_latest()
         self.elections.campaign_if_alone()
 
-    def request_read_index(self, answer: ReadCallback) -> None:
-        """Request a read index. `answer` receives it once it is applied locally, or None on failure.
+    def request_read_index(self, callback: ReadCallback) -> None:
+        """Request a read index. `callback` receives it once it is applied locally, or None on failure.
 
         Call `send_read_requests` soon afterwards, once for all pending reads.
         """
         if self.failure is not None:
-            answer(None)
+            callback(None)
         else:
-            self.reads.request_read_index(answer)
+            self.reads.request_read_index(callback)
 
     def send_read_requests(self) -> None:
         """Send the messages that pending reads need. `pump` also does this, at ten times the cost."""
@@ -227,34 +227,34 @@ class RaftCore:
             return
         with FailStop(self.fail):
             self.elections.campaign_if_due()
-            moment = now()
+            current_time = now()
             if self.configuration.leaving:
-                self.configuration.release_removed_peers(moment)
+                self.configuration.release_removed_peers(current_time)
             self.reads.fail_stale_role_reads()
             if self.raft.is_leader:
-                self._run_leader_duties(moment)
+                self._run_leader_duties(current_time)
             else:
                 self.handover.end()
-                self.reads.send_requests(moment)
-            self.reads.expire(moment)
-            self.restoration.pump(moment)
+                self.reads.send_requests(current_time)
+            self.reads.expire(current_time)
+            self.restoration.pump(current_time)
             behind = min(self.raft.commit_index, self.journal.durable_index)
-            if self.raft.applied_index < behind and self.space.may_try(DiskConsumer.STORE, moment):
+            if self.raft.applied_index < behind and self.space.may_try(DiskConsumer.STORE, current_time):
                 self.wake()
 
-    def _run_leader_duties(self, moment: float) -> None:
+    def _run_leader_duties(self, current_time: float) -> None:
         """Replicate new entries and perform the leader's other periodic work."""
-        if self.followers.is_round_due(moment):
+        if self.followers.is_round_due(current_time):
             self.raft.send_entries()
         else:
-            self.reads.send_requests(moment)
+            self.reads.send_requests(current_time)
         self.followers.complete_confirmed_reads()
         members = self.configuration.find_recovery_members()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)
         if self.handover.successor is not None:
-            self.handover.send_timeout_now_if_ready(moment)
-        elif self.disks.should_transfer_leadership(moment):
+            self.handover.send_timeout_now_if_ready(current_time)
+        elif self.disks.should_transfer_leadership(current_time):
             if self.raft.is_established_leader:
                 self.start_leadership_transfer(reason="no space")
             elif self.space.is_full:

@@ -147,17 +147,17 @@ class Elections:
 
     def _start_pre_vote(self) -> None:
         """Start a pre-vote. Responses count until the next election timeout."""
-        place, term = self._context, self._raft.term
-        place.stats.heartbeats_missed += 1
-        others = self._configuration.members.voters.keys() - {place.name}
-        place.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
-        place.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
+        context, term = self._context, self._raft.term
+        context.stats.heartbeats_missed += 1
+        others = self._configuration.members.voters.keys() - {context.name}
+        context.events.log(RaftEvent.NO_LEADER, seconds=round(self._leaderless_seconds, 2), term=term)
+        context.events.log(RaftEvent.PRE_VOTE_ASKED, term=term + 1, of=",".join(sorted(others)))
         self._raft.reset_election_timer()
         self._pre_votes = set()
-        request = wire.PreVoteRequest(term + 1, place.journal.last_index, place.journal.last_term)
+        request = wire.PreVoteRequest(term + 1, context.journal.last_index, context.journal.last_term)
         for peer in self._configuration.members.voters:
-            if peer != place.name:
-                place.network.send(peer, request)
+            if peer != context.name:
+                context.network.send(peer, request)
 
     def campaign_if_alone(self) -> None:
         """Campaign immediately if this node is the only voter."""

@@ -138,12 +138,12 @@ class RaftEventLogger:
         getattr(_log, entry.level)(event.value, node=self._node, **fields)
 
     def _is_due(self, event: RaftEvent, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
-        key, moment = (event, peer), self._now()
+        key, current_time = (event, peer), self._now()
         last = self._last.get(key)
-        if last is not None and moment - last < seconds:
+        if last is not None and current_time - last < seconds:
             self._left_out[key] = self._left_out.get(key, 0) + 1
             return False
-        self._last[key] = moment
+        self._last[key] = current_time
         left_out = self._left_out.pop(key, 0)
         if left_out:
             fields["unsaid"] = left_out

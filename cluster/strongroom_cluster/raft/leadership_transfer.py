@@ -38,7 +38,7 @@ class LeadershipTransfer:
         self._began = now()
         return chosen
 
-    def send_timeout_now_if_ready(self, moment: float) -> None:
+    def send_timeout_now_if_ready(self, current_time: float) -> None:
         """Send TimeoutNow once the target has the entire log.
 
         Abort if it cannot take over or the transfer times out.
@@ -48,7 +48,7 @@ class LeadershipTransfer:
             return
         progress = self._configuration.progress.get(successor)
         deadline = self._began + self._context.timings.transfer_seconds_max
-        if progress is None or progress.is_full or moment >= deadline:
+        if progress is None or progress.is_full or current_time >= deadline:
             self.successor = None
             self._context.events.log(RaftEvent.NOT_HANDED_OVER, peer=successor, term=self._raft.term)
         elif progress.acked == self._context.journal.last_index:

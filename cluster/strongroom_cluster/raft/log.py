@@ -321,14 +321,14 @@ class RaftLog:
 
     def _tick(self) -> None:
         if self._is_running:
-            moment = now()
-            if moment >= self._look_at:
-                self._look_at = moment + RETRY_SECONDS
+            current_time = now()
+            if current_time >= self._look_at:
+                self._look_at = current_time + RETRY_SECONDS
                 self._check_free_space()
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()
             self._pump()
-            self._proposals.expire(moment, is_full=self._watchers.is_full or self.core.space.is_full)
+            self._proposals.expire(current_time, is_full=self._watchers.is_full or self.core.space.is_full)
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._ticking = self._loop.call_later(pause, self._tick)
 

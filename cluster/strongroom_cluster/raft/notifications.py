@@ -63,8 +63,8 @@ class LogNotifier:
         except Exception as error:  # noqa: BLE001  -- see above
             fail(error)
         if self._indexes:
-            for wanted, waiting in self._indexes:
-                if wanted <= index and not waiting.done():
+            for awaited_index, waiting in self._indexes:
+                if awaited_index <= index and not waiting.done():
                     waiting.set_result(None)
             self._indexes = [pair for pair in self._indexes if pair[0] > index]
 

@@ -42,12 +42,12 @@ class InFlightProposals:
         while self._proposals and self._proposals[0].acknowledged.done():
             self._proposals.popleft()
 
-    def expire(self, moment: float, *, is_full: bool) -> None:
+    def expire(self, current_time: float, *, is_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         if is_full:
-            moment += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
+            current_time += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
         flight = self._proposals
-        while flight and (flight[0].acknowledged.done() or flight[0].deadline <= moment):
+        while flight and (flight[0].acknowledged.done() or flight[0].deadline <= current_time):
             proposal = flight.popleft()
             if not proposal.acknowledged.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.

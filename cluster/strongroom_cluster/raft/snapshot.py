@@ -176,9 +176,9 @@ class SnapshotStreamReader:
     `read` can rewind by up to `window_bytes` from the buffer. Rewinding further restarts the stream.
     """
 
-    def __init__(self, moment: ReadView, index: int, term: int, window_bytes: int) -> None:
+    def __init__(self, read_view: ReadView, index: int, term: int, window_bytes: int) -> None:
         self.index, self.term = index, term
-        self._moment = moment
+        self._moment = read_view
         self._window_bytes = window_bytes
         self._restart_stream()
 

@@ -273,23 +273,23 @@ def open_raft_store(
 
 
 def _open_store(
-    path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, answer: ForwardHandler
+    path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, handler: ForwardHandler
 ) -> RaftStore:
-    folder = StoreDirectory(path)
+    directory = StoreDirectory(path)
     stats = RaftStats()
     transport = MTLSTransport(settings.node_id, settings.timings, stats.traffic)
     with ExitStack() as undo:
-        undo.callback(folder.unlock)
-        finish_installation(folder)
-        finish_interrupted_restore(folder)
-        backend, journal = _open_files(folder)
+        undo.callback(directory.unlock)
+        finish_installation(directory)
+        finish_interrupted_restore(directory)
+        backend, journal = _open_files(directory)
         undo.callback(backend.close)
         undo.callback(journal.close)
         machine = StateMachine(backend)
         _require_cluster(path, machine)
-        snapshots = FileSnapshots(folder, backend, machine)
+        snapshots = FileSnapshots(directory, backend, machine)
         undo.callback(snapshots.close)
-        stages = FileStagedStates(folder, backend)
+        stages = FileStagedStates(directory, backend)
         undo.callback(stages.close)
         raft_machine = RaftStateMachine(machine, snapshots, stages)
         mark = FileWatermark(path / WATERMARK_FILE)
@@ -306,7 +306,7 @@ def _open_store(
         )
         rescue = _prepare_recovery(path, settings.node_id, machine, consensus, clock())
         reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
-        place = RaftContext(
+        context = RaftContext(
             name=settings.node_id,
             journal=consensus,
             machine=raft_machine,
@@ -318,15 +318,15 @@ def _open_store(
             rescue=rescue,
             rescued=lambda: end_quorum_recovery(path),
         )
-        log = RaftLog(place, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
+        log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         undo.pop_all()
     checkpointer = Checkpointer(
-        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, place.pace
+        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, context.pace
     )
     log.after_apply(checkpointer.after_apply)
     log.watch_leader(lambda _leader: transport.disconnect_non_members())
-    files = StoreFiles(folder, backend, journal, checkpointer)
-    return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, answer)
+    files = StoreFiles(directory, backend, journal, checkpointer)
+    return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, handler)
 
 
 def _prepare_recovery(
@@ -369,22 +369,22 @@ def random_fraction() -> float:
     return int.from_bytes(random_bytes(6), "big") / (1 << 48)
 
 
-def _open_files(folder: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal]:
+def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal]:
     """Open the live store and its journal. Raises StoreCorrupt or JournalCorrupt."""
-    source, was_clean = folder.prepare()
+    source, was_clean = directory.prepare()
     if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt rather than new.
-        RaftFileJournal(folder, trusted_index=0, rewrite=False).close()
+        RaftFileJournal(directory, trusted_index=0, rewrite=False).close()
     elif source is not StoreSource.LIVE:
         _log.warning("live store not trusted after a restart of the machine", rebuilt_from=source.value)
     with ExitStack() as undo:
-        backend = LMDBBackend(folder.live)
+        backend = LMDBBackend(directory.live)
         undo.callback(backend.close)
         applied = StateMachine(backend).applied_index
         trusted = applied if source is StoreSource.LIVE else 0
-        journal = RaftFileJournal(folder, trusted_index=trusted, rewrite=not was_clean)
+        journal = RaftFileJournal(directory, trusted_index=trusted, rewrite=not was_clean)
         undo.callback(journal.close)
-        folder.write_marker(is_clean=False)
+        directory.write_marker(is_clean=False)
         undo.pop_all()
     return backend, journal
 

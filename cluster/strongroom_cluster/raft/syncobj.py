@@ -222,14 +222,14 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def _node(self, name: str) -> Node:
         """Return pysyncobj's object for a node ID."""
-        found = self._nodes.get(name)
-        if found is None:
-            found = self._nodes[name] = Node(name)
-        return found
+        node = self._nodes.get(name)
+        if node is None:
+            node = self._nodes[name] = Node(name)
+        return node
 
     def set_nodes(self, voters: set[str], others: set[str]) -> None:
         """Set the voters and the non-voters, excluding this node."""
-        moment = now()
+        current_time = now()
         self._SyncObj__otherNodes = {self._node(name) for name in voters}
         self._SyncObj__readonlyNodes = {self._node(name) for name in others}
         present = self._SyncObj__otherNodes | self._SyncObj__readonlyNodes
@@ -239,7 +239,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             self._SyncObj__lastResponseTime.pop(gone, None)
         for node in present:
             self._SyncObj__raftMatchIndex.setdefault(node, 0)
-            self._SyncObj__lastResponseTime.setdefault(node, moment)
+            self._SyncObj__lastResponseTime.setdefault(node, current_time)
 
     def reset_match_index(self, peer: str) -> None:
         """Reset a peer's match index, because it may return without the entries that it acknowledged."""

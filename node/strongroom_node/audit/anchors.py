@@ -54,8 +54,8 @@ class AnchorStore:
 
     def list_chains(self) -> dict[str, Anchor]:
         """Return the latest anchor of every chain."""
-        found = ((name, self.list_anchors(name)) for name in (prefix.rstrip("/") for prefix in self._view.list_page()))
-        return {name: anchors[-1] for name, anchors in found if anchors}
+        chains = ((name, self.list_anchors(name)) for name in (prefix.rstrip("/") for prefix in self._view.list_page()))
+        return {name: anchors[-1] for name, anchors in chains if anchors}
 
     def list_anchors(self, chain: str) -> list[Anchor]:
         """Return the anchors of a chain, oldest first."""

@@ -92,8 +92,8 @@ class ProgramTokenHelper:
         except OSError as error:
             raise TokenHelperFailed(f'error with token helper "{self.path}": {error.strerror}') from error
         if done.returncode:
-            said = done.stderr.decode("utf-8", "replace").strip()
-            raise TokenHelperFailed(f"{said or 'no message'}: exit status {done.returncode}")
+            stderr = done.stderr.decode("utf-8", "replace").strip()
+            raise TokenHelperFailed(f"{stderr or 'no message'}: exit status {done.returncode}")
         return done.stdout
 
 

@@ -32,13 +32,13 @@ def setting(
 
 def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
     """Return the field name and reader for every setting name and alias of a dataclass."""
-    found: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
+    readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
     for declared in fields(kind):
         read = declared.metadata.get(_READ)
         if read is not None:
             for name in (declared.name, *declared.metadata[_ALIASES]):
-                found[name] = (declared.name, read)
-    return found
+                readers[name] = (declared.name, read)
+    return readers
 
 
 def list_secret_fields(kind: type[Any]) -> frozenset[str]:
@@ -57,7 +57,7 @@ def decode_block(
     Names are case-insensitive, as in Vault. An unknown name produces a notice, and a value of the wrong type raises
     HCLError. If a name is repeated, the last value wins.
     """
-    made: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for item in block.items:
         if item.name.lower() in inner:
             continue
@@ -67,8 +67,8 @@ def decode_block(
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} takes no name")
-        made[known[0]] = known[1](item.name, item.value)
-    return made
+        settings[known[0]] = known[1](item.name, item.value)
+    return settings
 
 
 def find_case_variants(parent: ObjectValue, name: str) -> list[str]:

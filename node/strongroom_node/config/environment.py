@@ -47,9 +47,9 @@ def apply_environment(
     """
     changes: dict[str, Any] = {}
     for name, target in _SCALARS.items():
-        found = read_variable(environ, name)
-        if found is not None and target not in passed_over:
-            changes[target] = parse_value(found[0], found[1], SCALARS[target][1])
+        variable = read_variable(environ, name)
+        if variable is not None and target not in passed_over:
+            changes[target] = parse_value(variable[0], variable[1], SCALARS[target][1])
     if "api_addr" not in changes:
         old = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if old:
@@ -81,9 +81,9 @@ def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> Sto
         return storage
     changes: dict[str, Any] = {}
     for name, (target, read) in _RAFT.items():
-        found = read_variable(environ, name)
-        if found is not None:
-            changes[target] = parse_value(found[0], found[1], read)
+        variable = read_variable(environ, name)
+        if variable is not None:
+            changes[target] = parse_value(variable[0], variable[1], read)
     join = read_variable(environ, "RAFT_RETRY_JOIN")
     if join is not None:
         try:

@@ -152,24 +152,24 @@ _HIDDEN: Final = frozenset({"tls_acme_eab_mac_key"})
 
 def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     """Decode one `listener` stanza. Raises HCLError."""
-    given = decode_block(_READERS, block.body, report, _INNER)
+    settings = decode_block(_READERS, block.body, report, _INNER)
     for name, kind in _INNER.items():
         for inner in iter_stanzas(block.body, name, labels=0):
-            given[name] = kind(**decode_block(collect_readers(kind), inner.body, report))
+            settings[name] = kind(**decode_block(collect_readers(kind), inner.body, report))
     if block.labels:
-        given["type"] = block.labels[0]
-    if "type" not in given:
+        settings["type"] = block.labels[0]
+    if "type" not in settings:
         raise HCLError(block.position, "listener type must be specified")
-    given["type"] = given["type"].lower()
-    if given["type"] not in _DEFAULT_ADDRESSES:
-        raise HCLError(block.position, f'unsupported listener type "{given["type"]}"; there are tcp and unix')
-    given["address"] = given.get("address") or _DEFAULT_ADDRESSES[given["type"]]
-    if "tls_cipher_suites" in given:
-        given["tls_cipher_suites"] = _filter_cipher_suites(given["tls_cipher_suites"], block, report)
-    made = ListenerConfig(**given, shown={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
-    _check_listener(made, block.position)
+    settings["type"] = settings["type"].lower()
+    if settings["type"] not in _DEFAULT_ADDRESSES:
+        raise HCLError(block.position, f'unsupported listener type "{settings["type"]}"; there are tcp and unix')
+    settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
+    if "tls_cipher_suites" in settings:
+        settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
+    listener = ListenerConfig(**settings, shown={k: v for k, v in to_plain(block.body).items() if k not in _HIDDEN})
+    _check_listener(listener, block.position)
     try:
-        return _apply_defaults(made)
+        return _apply_defaults(listener)
     except AddressInvalid as error:
         raise HCLError(block.position, str(error)) from None
 
@@ -195,71 +195,73 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeC
     return tuple(name for name in names if name not in RETIRED_SUITES)
 
 
-def _check_listener(made: ListenerConfig, position: Position) -> None:
+def _check_listener(listener: ListenerConfig, position: Position) -> None:
     checks = (
-        (made.tls_min_version in _TLS_VERSIONS, f"tls_min_version must be one of {', '.join(_TLS_VERSIONS)}"),
-        (made.tls_max_version in _TLS_VERSIONS, f"tls_max_version must be one of {', '.join(_TLS_VERSIONS)}"),
-        (made.tls_min_version <= made.tls_max_version, "tls_min_version is above tls_max_version"),
+        (listener.tls_min_version in _TLS_VERSIONS, f"tls_min_version must be one of {', '.join(_TLS_VERSIONS)}"),
+        (listener.tls_max_version in _TLS_VERSIONS, f"tls_max_version must be one of {', '.join(_TLS_VERSIONS)}"),
+        (listener.tls_min_version <= listener.tls_max_version, "tls_min_version is above tls_max_version"),
         (
-            made.proxy_protocol_behavior in _PROXY_BEHAVIORS,
+            listener.proxy_protocol_behavior in _PROXY_BEHAVIORS,
             "proxy_protocol_behavior must be use_always, allow_authorized or deny_unauthorized",
         ),
         (
-            made.proxy_protocol_behavior in ("", "use_always") or made.proxy_protocol_authorized_addrs,
+            listener.proxy_protocol_behavior in ("", "use_always") or listener.proxy_protocol_authorized_addrs,
             "proxy_protocol_authorized_addrs must be set, unless proxy_protocol_behavior is use_always",
         ),
-        (made.role in ("default", "metrics_only", ""), "role must be default or metrics_only"),
+        (listener.role in ("default", "metrics_only", ""), "role must be default or metrics_only"),
         (
             not any(
-                name.lower().startswith("x-vault-") for names in made.custom_response_headers.values() for name in names
+                name.lower().startswith("x-vault-")
+                for names in listener.custom_response_headers.values()
+                for name in names
             ),
             "custom_response_headers: X-Vault headers cannot be set",
         ),
-        (made.x_forwarded_for_hop_skips >= 0, "x_forwarded_for_hop_skips cannot be negative"),
+        (listener.x_forwarded_for_hop_skips >= 0, "x_forwarded_for_hop_skips cannot be negative"),
         (
-            not (made.tls_require_and_verify_client_cert and made.tls_disable_client_certs),
+            not (listener.tls_require_and_verify_client_cert and listener.tls_disable_client_certs),
             "tls_disable_client_certs and tls_require_and_verify_client_cert exclude each other",
         ),
         (
-            not made.telemetry.metrics_path or made.telemetry.metrics_only,
+            not listener.telemetry.metrics_path or listener.telemetry.metrics_only,
             "metrics_path is allowed with metrics_only only",
         ),
     )
     for is_right, reason in checks:
         if not is_right:
             raise HCLError(position, reason)
-    if made.tls_pki_path or made.tls_pki_names:
-        _check_pki(made, position)
-    elif made.type == "tcp" and not made.tls_disable and not _uses_acme(made):
+    if listener.tls_pki_path or listener.tls_pki_names:
+        _check_pki(listener, position)
+    elif listener.type == "tcp" and not listener.tls_disable and not _uses_acme(listener):
         for name in ("tls_cert_file", "tls_key_file"):
-            if not getattr(made, name):
+            if not getattr(listener, name):
                 raise HCLError(position, f"'{name}' must be set, or tls_disable = true")
 
 
-def _check_pki(made: ListenerConfig, position: Position) -> None:
-    if made.tls_cert_file or made.tls_key_file:
+def _check_pki(listener: ListenerConfig, position: Position) -> None:
+    if listener.tls_cert_file or listener.tls_key_file:
         raise HCLError(position, "tls_pki_path and tls_cert_file exclude each other")
-    if _SIGNING.fullmatch(made.tls_pki_path) is None:
+    if _SIGNING.fullmatch(listener.tls_pki_path) is None:
         raise HCLError(position, "tls_pki_path must be MOUNT/sign/ROLE, as pki/sign/node")
-    if not made.tls_pki_names or not all(name and name.isascii() for name in made.tls_pki_names):
+    if not listener.tls_pki_names or not all(name and name.isascii() for name in listener.tls_pki_names):
         raise HCLError(position, "tls_pki_names must have the host names and addresses at which clients call this node")
 
 
-def _uses_acme(made: ListenerConfig) -> bool:
-    return bool(made.tls_acme_email or made.tls_acme_domains or made.tls_acme_ca_directory)
+def _uses_acme(listener: ListenerConfig) -> bool:
+    return bool(listener.tls_acme_email or listener.tls_acme_domains or listener.tls_acme_ca_directory)
 
 
-def _apply_defaults(made: ListenerConfig) -> ListenerConfig:
+def _apply_defaults(listener: ListenerConfig) -> ListenerConfig:
     """Expand address templates, and fill in the default request size limit and cluster address (the next port)."""
-    if made.type == "unix":
-        return made
-    address = expand_template(made.address)
+    if listener.type == "unix":
+        return listener
+    address = expand_template(listener.address)
     host, port = split_address(address)
     shown = f"[{host}]" if ":" in host else host
     return replace(
-        made,
+        listener,
         address=f"{shown}:{port}",
-        cluster_address=expand_template(made.cluster_address) or f"{shown}:{port + 1}",
-        max_request_size=made.max_request_size or REQUEST_BYTES_MAX,
-        x_forwarded_for_client_cert_header=made.x_forwarded_for_client_cert_header.strip(),
+        cluster_address=expand_template(listener.cluster_address) or f"{shown}:{port + 1}",
+        max_request_size=listener.max_request_size or REQUEST_BYTES_MAX,
+        x_forwarded_for_client_cert_header=listener.x_forwarded_for_client_cert_header.strip(),
     )

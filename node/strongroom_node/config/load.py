@@ -175,15 +175,15 @@ def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) 
     state.lockout.setdefault(kind, {}).update(decode_block(_LOCKOUT, block.body, report))
 
 
-def _add_listener(state: _MergedSettings, listener: ListenerConfig, place: SourceLocation) -> None:
+def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
     """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
     for index, (earlier, where) in enumerate(state.listeners):
         if (earlier.type, earlier.address) == (listener.type, listener.address):
             text = f"listener on {listener.address} replaces the one configured at {where}"
-            state.notices.append(ConfigNotice(text, place))
-            state.listeners[index] = (listener, place)
+            state.notices.append(ConfigNotice(text, location))
+            state.listeners[index] = (listener, location)
             return
-    state.listeners.append((listener, place))
+    state.listeners.append((listener, location))
 
 
 def _resolve_addresses(config: ServerConfig) -> ServerConfig:
@@ -200,7 +200,7 @@ def _resolve_addresses(config: ServerConfig) -> ServerConfig:
         raise ConfigInvalid(str(error)) from None
 
 
-def _resolve_lease_ttls(config: ServerConfig, given: Mapping[str, SourceLocation]) -> ServerConfig:
+def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> ServerConfig:
     """Resolve the lease TTLs. Raises ConfigInvalid if an explicit default exceeds the maximum.
 
     0 selects the built-in value, and an unset default is capped at the maximum.
@@ -208,8 +208,8 @@ def _resolve_lease_ttls(config: ServerConfig, given: Mapping[str, SourceLocation
     longest = config.max_lease_ttl or LEASE_TTL_SECONDS
     default = config.default_lease_ttl or min(LEASE_TTL_SECONDS, longest)
     if default > longest:
-        if "default_lease_ttl" in given:
-            raise ConfigInvalid(f"{given['default_lease_ttl']}: default_lease_ttl is longer than max_lease_ttl")
+        if "default_lease_ttl" in locations:
+            raise ConfigInvalid(f"{locations['default_lease_ttl']}: default_lease_ttl is longer than max_lease_ttl")
         default = longest
     return replace(config, default_lease_ttl=default, max_lease_ttl=longest)
 
@@ -224,8 +224,8 @@ def _check_config(config: ServerConfig) -> None:
     _check_seals(config.seals)
 
 
-def _format_location(place: SourceLocation | None) -> str:
-    return "" if place is None else f"{place}: "
+def _format_location(location: SourceLocation | None) -> str:
+    return "" if location is None else f"{location}: "
 
 
 def _check_seals(seals: Sequence[SealConfig]) -> None:

@@ -27,10 +27,10 @@ def with_default_copy_path(config: ServerConfig, environ: Mapping[str, str]) -> 
     return replace(config, storage=replace(storage, settings=settings))
 
 
-def claim_legacy_directory(folder: Path, config: ServerConfig) -> None:
+def claim_legacy_directory(directory: Path, config: ServerConfig) -> None:
     """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
-    if folder == _locate_legacy_directory():
-        replace_file(folder / _OWNER_FILE, _hash_node(config).encode())
+    if directory == _locate_legacy_directory():
+        replace_file(directory / _OWNER_FILE, _hash_node(config).encode())
 
 
 def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
@@ -60,14 +60,14 @@ def _hash_node(config: ServerConfig) -> str:
     return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
 
 
-def _is_available(folder: Path, node: str) -> bool:
+def _is_available(directory: Path, node: str) -> bool:
     """Return whether a directory exists and is claimed by `node`, or is unclaimed and not in use by any process."""
     try:
-        if (folder / _OWNER_FILE).exists():
-            return (folder / _OWNER_FILE).read_bytes() == node.encode()
-        if (folder / _LOCK_FILE).exists():
-            with (folder / _LOCK_FILE).open("rb") as lock:
+        if (directory / _OWNER_FILE).exists():
+            return (directory / _OWNER_FILE).read_bytes() == node.encode()
+        if (directory / _LOCK_FILE).exists():
+            with (directory / _LOCK_FILE).open("rb") as lock:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        return folder.is_dir()
+        return directory.is_dir()
     except OSError:
         return False

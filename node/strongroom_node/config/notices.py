@@ -13,20 +13,20 @@ from strongroom_storage.seal.shares import KEY_BYTES
 _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
 
-def collect_notices(config: ServerConfig, given: Mapping[str, SourceLocation]) -> list[ConfigNotice]:
-    """Return all notices about a configuration. `given` holds the locations of the explicit settings."""
+def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> list[ConfigNotice]:
+    """Return all notices about a configuration. `locations` holds the locations of the explicit settings."""
     return [
-        *_report_ignored_top_level(config, given),
+        *_report_ignored_top_level(config, locations),
         *_report_ignored_in_stanzas(config),
-        *_report_risky_settings(config, given),
+        *_report_risky_settings(config, locations),
     ]
 
 
-def _report_ignored_top_level(config: ServerConfig, given: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
+def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.ha_storage is not None and not _has_lock(config):
         place = config.ha_storage.place
         yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
-    for name, place in given.items():
+    for name, place in locations.items():
         if name in availability.IGNORED_BLOCKS:
             yield ConfigNotice(f"{name} is read but not available in this version", place)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
@@ -53,7 +53,7 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
             yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', place)
 
 
-def _report_risky_settings(config: ServerConfig, given: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
+def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.storage is not None and config.storage.type == "inmem" and config.storage.place is not None:
         yield ConfigNotice(
             'storage "inmem" is not persistent: all data is lost when the server stops', config.storage.place
@@ -67,7 +67,7 @@ def _report_risky_settings(config: ServerConfig, given: Mapping[str, SourceLocat
             yield from _report_static_key_paths(seal)
     if config.raw_storage_endpoint:
         yield ConfigNotice(
-            "raw_storage_endpoint opens sys/raw to every token with sudo on it", given.get("raw_storage_endpoint")
+            "raw_storage_endpoint opens sys/raw to every token with sudo on it", locations.get("raw_storage_endpoint")
         )
     for listener in config.listeners:
         if listener.type == "tcp" and listener.tls_disable and listener.host not in ("127.0.0.1", "::1", "localhost"):

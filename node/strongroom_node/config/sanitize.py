@@ -14,34 +14,34 @@ _TELEMETRY_DURATIONS: Final = ("lease_metrics_epsilon", "prometheus_retention_ti
 
 def sanitize_config(config: ServerConfig) -> dict[str, Any]:
     """Return the configuration as JSON values. As in Vault, durations are seconds, but nanoseconds in `telemetry`."""
-    made: dict[str, Any] = {}
+    sanitized: dict[str, Any] = {}
     for name, _ in SCALARS.values():
         value = getattr(config, name)
         if isinstance(value, float):
             value = int(value)
-        made[_RENAMED.get(name, name)] = list(value) if isinstance(value, tuple) else value
-    made["listeners"] = [{"type": listener.type, "config": dict(listener.shown)} for listener in config.listeners]
-    made["seals"] = [{"type": seal.type, "disabled": seal.disabled} for seal in config.seals] or [
+        sanitized[_RENAMED.get(name, name)] = list(value) if isinstance(value, tuple) else value
+    sanitized["listeners"] = [{"type": listener.type, "config": dict(listener.shown)} for listener in config.listeners]
+    sanitized["seals"] = [{"type": seal.type, "disabled": seal.disabled} for seal in config.seals] or [
         {"type": "shamir", "disabled": False}
     ]
     for name in ("storage", "ha_storage"):
         stanza = getattr(config, name)
         if stanza is not None:
-            made[name] = {
+            sanitized[name] = {
                 "type": stanza.type,
                 "redirect_addr": config.api_addr,
                 "cluster_addr": config.cluster_addr,
                 "disable_clustering": config.disable_clustering,
             }
-    made["telemetry"] = _sanitize_telemetry(config.telemetry)
+    sanitized["telemetry"] = _sanitize_telemetry(config.telemetry)
     if config.service_registration:
-        made["service_registration"] = {"type": ",".join(config.service_registration)}
-    return made
+        sanitized["service_registration"] = {"type": ",".join(config.service_registration)}
+    return sanitized
 
 
 def _sanitize_telemetry(telemetry: TelemetryConfig) -> dict[str, Any]:
     hidden = list_secret_fields(TelemetryConfig)
-    made = {name: "" if name in hidden else value for name, value in asdict(telemetry).items()}
+    sanitized = {name: "" if name in hidden else value for name, value in asdict(telemetry).items()}
     for name in _TELEMETRY_DURATIONS:
-        made[name] = int(made[name] * _NANOSECONDS)
-    return {name: list(value) if isinstance(value, tuple) else value for name, value in made.items()}
+        sanitized[name] = int(sanitized[name] * _NANOSECONDS)
+    return {name: list(value) if isinstance(value, tuple) else value for name, value in sanitized.items()}

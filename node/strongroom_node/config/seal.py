@@ -67,13 +67,13 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     known = _NAMES[kind].split() if kind in _NAMES else [item.name for item in block.body.items]
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {name: (name, values.read_string) for name in known}
     readers |= _COMMON
-    given = decode_block(readers, block.body, report)
-    given.pop("type", None)
+    settings = decode_block(readers, block.body, report)
+    settings.pop("type", None)
     return SealConfig(
         kind,
-        name=given.pop("name", ""),
-        priority=given.pop("priority", 0),
-        disabled=given.pop("disabled", False),
-        settings=given,
+        name=settings.pop("name", ""),
+        priority=settings.pop("priority", 0),
+        disabled=settings.pop("disabled", False),
+        settings=settings,
         place=report.locate(block.position),
     )

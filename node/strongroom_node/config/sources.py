@@ -39,22 +39,22 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     `VAULT_LOCAL_CONFIG` comes first, as when a container's entrypoint writes it to `local.json`. Each path follows,
     with a directory's files sorted by name. Without paths, `VAULT_CONFIG_PATH` is used.
     """
-    found: list[ConfigSource] = []
+    sources: list[ConfigSource] = []
     local = read_variable(environ, "LOCAL_CONFIG")
     if local is not None:
-        found.append(ConfigSource(local[0], parse_source(*local)))
+        sources.append(ConfigSource(local[0], parse_source(*local)))
     given = list(paths)
     config_path = read_variable(environ, "CONFIG_PATH")
     if not given and config_path is not None:
         given = [config_path[1]]
     for path in given:
         files = list(_list_config_files(Path(path)))
-        found += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
+        sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
-            found.append(
+            sources.append(
                 ConfigSource(f"{path}, a directory of which {' and '.join(_SUFFIXES)} files are read", parse(""))
             )
-    return found
+    return sources
 
 
 def parse_source(name: str, text: str) -> ObjectValue:

@@ -61,9 +61,9 @@ _READERS: Final = collect_readers(TelemetryConfig)
 
 def decode_telemetry(body: ObjectValue, report: NoticeCollector) -> TelemetryConfig:
     """Decode the `telemetry` stanza. Raises HCLError."""
-    made = TelemetryConfig(**decode_block(_READERS, body, report))
-    if any(not rule.startswith(("+", "-")) for rule in made.prefix_filter):
+    telemetry = TelemetryConfig(**decode_block(_READERS, body, report))
+    if any(not rule.startswith(("+", "-")) for rule in telemetry.prefix_filter):
         raise HCLError(body.position, "each prefix_filter must begin with + or -")
-    if not 1 <= made.num_lease_metrics_buckets <= 10_000:
+    if not 1 <= telemetry.num_lease_metrics_buckets <= 10_000:
         raise HCLError(body.position, "num_lease_metrics_buckets must be from 1 to 10000")
-    return made
+    return telemetry

@@ -86,13 +86,13 @@ def read_strings(name: str, value: Value) -> tuple[str, ...]:
 
 def read_networks(name: str, value: Value) -> tuple[Network, ...]:
     """Read IP addresses and CIDR blocks. A plain address becomes a single-address network."""
-    found = []
+    networks = []
     for part in read_strings(name, value):
         try:
-            found.append(ip_network(part.strip(), strict=False))
+            networks.append(ip_network(part.strip(), strict=False))
         except ValueError:
             raise HCLError(value.position, f"{name} must hold addresses or CIDR blocks") from None
-    return tuple(found)
+    return tuple(networks)
 
 
 def read_file_mode(name: str, value: Value) -> int:
@@ -118,19 +118,19 @@ def read_any(_name: str, value: Value) -> Any:
 
 def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:
     """Read headers keyed by `default`, a status class (`2xx`) or a status (`404`). Join multiple values with `; `."""
-    made: dict[str, dict[str, str]] = {}
+    by_status: dict[str, dict[str, str]] = {}
     for part in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(part, ObjectValue):
             raise HCLError(value.position, f"{name} must be a block")
         for item in part.items:
             if _STATUS.match(item.name) is None:
                 raise HCLError(item.position, f'{name}: "default", a status or a class such as "2xx" must come first')
-            made.setdefault(item.name, {}).update(_parse_headers(name, item.value))
-    return made
+            by_status.setdefault(item.name, {}).update(_parse_headers(name, item.value))
+    return by_status
 
 
 def _parse_headers(name: str, value: Value) -> dict[str, str]:
-    made: dict[str, str] = {}
+    headers: dict[str, str] = {}
     for part in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(part, ObjectValue):
             raise HCLError(part.position, f"{name} must hold headers by name")
@@ -140,5 +140,5 @@ def _parse_headers(name: str, value: Value) -> dict[str, str]:
             )
             if _HEADER.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in joined):
                 raise HCLError(item.position, f"{name}: not a header that HTTP can carry")
-            made[item.name] = joined
-    return made
+            headers[item.name] = joined
+    return headers

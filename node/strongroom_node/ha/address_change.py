@@ -14,16 +14,16 @@ ADDRESS_QUERY: Final = {KIND: "address"}
 ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
-async def has_left_address(peering: PeerConnections, node_id: str, address: str, told: NodeRecord) -> bool:
+async def has_left_address(peering: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
     """Return whether a node is gone from its old address or confirms the new one there, as it may serve both.
 
     Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
     """
     try:
-        answer = await peering.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
+        response = await peering.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)
     except (ForwardRejected, ForwardOutcomeUnknown):
         return True
-    return answer.payload == told.cluster_address.encode()
+    return response.payload == record.cluster_address.encode()
 
 
 async def find_member_at(

@@ -60,8 +60,8 @@ class Autopilot:
     async def configure(self, changes: dict[str, Any]) -> None:
         """Update the given settings. Raises BadRequest if the resulting configuration is invalid."""
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
-            fields = {name: getattr(known, name) for name in AutopilotConfig.__slots__}
+            stored = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
+            fields = {name: getattr(stored, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
             if fault := config.find_error():
                 raise BadRequest(fault)
@@ -78,15 +78,15 @@ class Autopilot:
     def state(self) -> dict[str, Any]:
         """Return the response data of `sys/storage/raft/autopilot/state`."""
         peers, health = self._check_members(), self._health
-        known = {peer.node_id: peer for peer in peers if peer.node_id in health}
-        servers = {node_id: self._format_server(peer, health[node_id]) for node_id, peer in known.items()}
+        peers_by_id = {peer.node_id: peer for peer in peers if peer.node_id in health}
+        servers = {node_id: self._format_server(peer, health[node_id]) for node_id, peer in peers_by_id.items()}
         return {
-            "healthy": all(health[node_id].is_healthy for node_id in known),
-            "failure_tolerance": compute_failure_tolerance(known.values(), health),
+            "healthy": all(health[node_id].is_healthy for node_id in peers_by_id),
+            "failure_tolerance": compute_failure_tolerance(peers_by_id.values(), health),
             "optimistic_failure_tolerance": 0,
             "leader": self._log.leader or "",
-            "voters": sorted(peer.node_id for peer in known.values() if peer.is_voter),
-            "non_voters": sorted(peer.node_id for peer in known.values() if not peer.is_voter) or None,
+            "voters": sorted(peer.node_id for peer in peers_by_id.values() if peer.is_voter),
+            "non_voters": sorted(peer.node_id for peer in peers_by_id.values() if not peer.is_voter) or None,
             "servers": servers,
         }
 

@@ -206,12 +206,12 @@ class RaftCluster:
         while True:
             try:
                 self._renew()
-                told = self.authority.add_trust_report(self._own)
+                record = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
-                    await self.store_node_record(self.facts.node_id, told)
+                    await self.store_node_record(self.facts.node_id, record)
                     await self.authority.maintain(self._build_own_record())
                 else:
-                    await self.gateway.send(ECHO, encode_echo(told, self._read_status()))
+                    await self.gateway.send(ECHO, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
                 _log.debug("no echo", error=type(error).__name__)
             self.statuses.sample_index()
@@ -222,15 +222,15 @@ class RaftCluster:
         self.statuses.record_echo(node_id, payload)
         await self.store_node_record(node_id, decode_echo(payload))
 
-    async def store_node_record(self, node_id: str, told: NodeRecord) -> None:
+    async def store_node_record(self, node_id: str, record: NodeRecord) -> None:
         """Store the record that a node reports, and update the configuration if its cluster address changed."""
-        address = told.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
+        address = record.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
         known = self.log.members.addresses.get(node_id, address)
         is_moved = address not in {"", known}
         if (
             is_moved
             and node_id != self.facts.node_id
-            and not await has_left_address(self.store.peering, node_id, known, told)
+            and not await has_left_address(self.store.peering, node_id, known, record)
         ):
             _log.warning("member is still where it was, somebody else tells another address", node_id=node_id)
             return
@@ -240,7 +240,7 @@ class RaftCluster:
         ):
             _log.warning("member tells the cluster_addr of another one", node_id=node_id, address=address, other=other)
             return
-        await self.roster.store_record(node_id, told)
+        await self.roster.store_record(node_id, record)
         if is_moved:
             await self.membership.change(lambda now: now.with_learner(node_id, address))
             _log.info("member has another address", node_id=node_id, address=address)

@@ -73,12 +73,12 @@ def advance_rotation(
     authorities: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float
 ) -> tuple[StoredCA, ...]:
     """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
-    newest, signing = authorities[-1], find_signing_ca(authorities)
+    latest, signing = authorities[-1], find_signing_ca(authorities)
     if signing is not authorities[0] and all(each.shows == signing.name for each in members):
         return authorities[authorities.index(signing) :]
-    is_settled = now - newest.made >= TRUST_DELAY_SECONDS
-    if not newest.signs and all(each.trusts == newest.name or (is_settled and not each.trusts) for each in members):
-        return (*authorities[:-1], replace(newest, signs=True))
+    is_settled = now - latest.made >= TRUST_DELAY_SECONDS
+    if not latest.signs and all(each.trusts == latest.name or (is_settled and not each.trusts) for each in members):
+        return (*authorities[:-1], replace(latest, signs=True))
     return authorities
 
 
@@ -124,8 +124,8 @@ class ClusterCAStore:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode_authorities) or ()
-            tx.put(_PATH, msgpack.encode(append_ca(known, added, self._now())))
+            stored = tx.get_checked(_PATH, _decode_authorities) or ()
+            tx.put(_PATH, msgpack.encode(append_ca(stored, added, self._now())))
         await tx.commit()
         _log.info("cluster authority made", trusted=len(self.all))
 
@@ -140,16 +140,16 @@ class ClusterCAStore:
         if len(authorities) < 2 or advance_rotation(authorities, members, self._now()) == authorities:
             return
         with self._view.transaction() as tx:
-            known = tx.get_checked(_PATH, _decode_authorities) or ()
-            after = advance_rotation(known, members, self._now()) if known else known
+            stored = tx.get_checked(_PATH, _decode_authorities) or ()
+            after = advance_rotation(stored, members, self._now()) if stored else stored
             tx.put(_PATH, msgpack.encode(after))
         await tx.commit()
-        if len(after) < len(known):
+        if len(after) < len(stored):
             _log.info("old cluster authority ended, it is trusted no more", trusted=len(after))
 
     def _generate_ca(self) -> StoredCA:
-        made = generate_ca(self._now())
-        return StoredCA(made.certificate, made.key.reveal(), self._now())
+        ca = generate_ca(self._now())
+        return StoredCA(ca.certificate, ca.key.reveal(), self._now())
 
 
 def _decode_authorities(packed: bytes) -> tuple[StoredCA, ...]:

@@ -101,18 +101,18 @@ class Gateway:
 
         Raises RequestError or StorageError. `RedirectToActive` is raised only if the request certainly had no effect.
         """
-        wanted = parse_required_index(request.headers, self._cluster_id)
+        required_index = parse_required_index(request.headers, self._cluster_id)
         lead = self._log.active_term
-        goes = not lead and self._wants_active(request, wanted)
+        goes = not lead and self._wants_active(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
             if lead or not goes:
                 try:
-                    return await self._handle_locally(request, wanted, lead, deadline)
+                    return await self._handle_locally(request, required_index, lead, deadline)
                 except NotActive:
                     if _is_node_local(request):
                         raise
-                    goes = not lead or self._wants_active(request, wanted)
+                    goes = not lead or self._wants_active(request, required_index)
             elif not self.may_forward(request):
                 raise self._build_redirect()
             else:
@@ -162,7 +162,7 @@ class Gateway:
     # Local handling
 
     async def _handle_locally(
-        self, request: Request, wanted: RequiredIndex, lead: int, deadline: float
+        self, request: Request, required_index: RequiredIndex, lead: int, deadline: float
     ) -> Response | None:
         """Handle a request locally, against state that is verified to be current.
 
@@ -177,8 +177,8 @@ class Gateway:
             lead = 0  # no confirmation is needed
         elif is_read and (proof := self._log.confirm_leadership(lead)) is None:
             lead = 0
-        if wanted.index > self._log.applied_index:
-            await self._wait_for_index(wanted.index)
+        if required_index.index > self._log.applied_index:
+            await self._wait_for_index(required_index.index)
         changes = self._track_changes(request)
         before = CURRENT_WRITES.set(changes)
         try:
@@ -260,7 +260,7 @@ class Gateway:
 
     # Forwarding
 
-    def _wants_active(self, request: Request, wanted: RequiredIndex) -> bool:
+    def _wants_active(self, request: Request, required_index: RequiredIndex) -> bool:
         """Return whether to forward a request without trying it locally.
 
         Reads of paths that only the active node serves are detected by the pipeline, which has to resolve the path
@@ -271,7 +271,7 @@ class Gateway:
                 return True
             if self._log.is_blocked_by_full_disk and self._where(request) is not Where.OWN:
                 return True
-            return wanted.forwards and wanted.index > self._log.applied_index
+            return required_index.forwards and required_index.index > self._log.applied_index
         return self._where(request) in _GOES
 
     async def _forward_request(self, request: Request) -> Response | None:
@@ -285,12 +285,12 @@ class Gateway:
         request.is_forwarded = True
         lead = self._log.traceable_term
         if not (lead and self._answers_again(request)):
-            answer, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
-            return Response(raw=answer)
+            response, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
+            return Response(raw=response)
         self._traces.start_trace(request.id, lead)
         try:
-            answer, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(lead)}, payload)
-            return Response(raw=answer)
+            response, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(lead)}, payload)
+            return Response(raw=response)
         except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)
         finally:
@@ -304,19 +304,19 @@ class Gateway:
         """
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            while (found := self._traces.find_writes(request.id)) is None:
+            while (writes := self._traces.find_writes(request.id)) is None:
                 if time.monotonic() >= deadline:
                     raise Unavailable(_CUT_OFF) from lost
                 await self._log.wait_until_applied(self._log.applied_index + 1, deadline - time.monotonic())
-            if not found:
+            if not writes:
                 raise _NothingWritten from lost
-            request.written = found[-1].keys
+            request.written = writes[-1].keys
             response = await self._handle_locally(
                 request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
             )
         except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
             raise self._record_unknown_outcome() from error
-        request.index = found[-1].entry
+        request.index = writes[-1].entry
         return response
 
     def _record_unknown_outcome(self) -> CommitUnknown:

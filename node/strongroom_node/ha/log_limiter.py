@@ -20,12 +20,12 @@ class LogLimiter:
 
     def log(self, say: Callable[..., Any], event: str, **fields: object) -> None:
         """Log a line with `say`, unless an identical one was logged within the last minute."""
-        line, moment = (event, *fields.items()), self._monotonic()
-        said, unsaid = self._lines.pop(line, (moment - REPEAT_INTERVAL_SECONDS, 0))
-        if moment - said < REPEAT_INTERVAL_SECONDS:
-            self._lines[line] = (said, unsaid + 1)
+        line, current_time = (event, *fields.items()), self._monotonic()
+        logged_at, suppressed = self._lines.pop(line, (current_time - REPEAT_INTERVAL_SECONDS, 0))
+        if current_time - logged_at < REPEAT_INTERVAL_SECONDS:
+            self._lines[line] = (logged_at, suppressed + 1)
             return
         if len(self._lines) >= TRACKED_LINES_MAX:
             del self._lines[next(iter(self._lines))]
-        self._lines[line] = (moment, 0)
-        say(event, **fields, **({"unsaid": unsaid} if unsaid else {}))
+        self._lines[line] = (current_time, 0)
+        say(event, **fields, **({"unsaid": suppressed} if suppressed else {}))

@@ -40,10 +40,10 @@ class _Report(NamedTuple):
     """The active node's index when the echo arrived."""
 
 
-def measure_free_bytes(folder: Path) -> int | None:
+def measure_free_bytes(directory: Path) -> int | None:
     """Return the free space on the file system of the storage directory, or None if it cannot be read."""
     try:
-        return shutil.disk_usage(folder).free
+        return shutil.disk_usage(directory).free
     except OSError:
         return None
 

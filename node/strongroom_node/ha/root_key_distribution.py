@@ -139,8 +139,8 @@ class RootKeyDistributor:
         """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:
-            answer = await self._store.peering.forward(node_id, address, header, payload, PEER_TIMEOUT_SECONDS)
+            response = await self._store.peering.forward(node_id, address, header, payload, PEER_TIMEOUT_SECONDS)
         except (ForwardRejected, ForwardOutcomeUnknown) as error:
             _log.debug("member does not answer", node_id=node_id, reason=str(error))
             return False
-        return "status" not in answer.header  # a first-release node responds with an HTTP status, as to a client
+        return "status" not in response.header  # a first-release node responds with an HTTP status, as to a client

@@ -52,12 +52,12 @@ def is_valid_record(record: NodeRecord) -> bool:
 def decode_echo(payload: bytes) -> NodeRecord:
     """Decode and validate the record in another node's echo. Raises BadRequest."""
     try:
-        told = msgpack.decode(payload, type=NodeRecord)
+        record = msgpack.decode(payload, type=NodeRecord)
     except DecodeError as error:
         raise BadRequest("an echo cannot be read") from error
-    if not is_valid_record(told):
+    if not is_valid_record(record):
         raise BadRequest("an echo contains invalid values")
-    return told
+    return record
 
 
 def format_node(record: NodeRecord, heard_at: float | None, *, is_active: bool) -> dict[str, Any]:
@@ -117,9 +117,9 @@ class Roster:
         """
         self._heard[node_id] = self._monotonic()
         with self._view.transaction() as tx:
-            known = tx.get_checked(node_id, _decode_record)
-            record = told if known is None else replace(told, non_voter=known.non_voter)
-            if record == known:
+            stored = tx.get_checked(node_id, _decode_record)
+            record = told if stored is None else replace(told, non_voter=stored.non_voter)
+            if record == stored:
                 return
             tx.put(node_id, msgpack.encode(record))
         await tx.commit()
@@ -127,8 +127,8 @@ class Roster:
     async def set_non_voter(self, node_id: str, *, non_voter: bool) -> None:
         """Set whether a node is a permanent non-voter."""
         with self._view.transaction() as tx:
-            known = tx.get_checked(node_id, _decode_record) or NodeRecord()
-            tx.put(node_id, msgpack.encode(replace(known, non_voter=non_voter)))
+            stored = tx.get_checked(node_id, _decode_record) or NodeRecord()
+            tx.put(node_id, msgpack.encode(replace(stored, non_voter=non_voter)))
         await tx.commit()
 
     async def delete_record(self, node_id: str) -> None:

@@ -97,12 +97,12 @@ def decode_request(data: bytes, leave: Callable[[bytes, str], DeferredBody] | No
     return request
 
 
-def pack_response(answer: EncodedResponse, index: int = 0) -> ForwardedResponse:
+def pack_response(response: EncodedResponse, index: int = 0) -> ForwardedResponse:
     """Encode a response for another node or process. `index` is that of the request's last write, or 0 for none."""
-    header = {"status": str(answer.status), "type": answer.content_type, **(answer.headers or {})}
+    header = {"status": str(response.status), "type": response.content_type, **(response.headers or {})}
     if index:
         header["index"] = str(index)
-    return ForwardedResponse(header, answer.body)
+    return ForwardedResponse(header, response.body)
 
 
 def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:

@@ -22,12 +22,12 @@ _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 def find_syntax_hint(text: str, at: int, *, is_json: bool) -> str:
     """Return a hint about the character or word at an offset, or an empty string if there is none."""
     char = text[at : at + 1]
-    if found := _WORD.match(text, at):
-        word = found[0].lower()
-        if word in _CONSTANTS and word != found[0]:
+    if match := _WORD.match(text, at):
+        word = match[0].lower()
+        if word in _CONSTANTS and word != match[0]:
             return f"{word} is written small"
         return "" if word in _CONSTANTS else "a text needs double quotes"
-    if char == "{" and not is_json and (found := _COMMENTS.match(text, 0, at + 1)) and found.end() == at:
+    if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, at + 1)) and match.end() == at:
         return "if this is JSON: it has no comments, and begins with {"
     hint = _CHARACTERS.get(char) or (_OF_JSON if is_json else _OF_HCL).get(char)
     if hint is None and char and char not in '[]{}",=:+-.<' and not char.isdigit():

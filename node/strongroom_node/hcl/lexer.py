@@ -72,12 +72,12 @@ class Lexer:
 
     def next(self) -> TokenType:
         """Advance to the next token, skipping comments, and return its type."""
-        found = self._match(self._text, self.end)
-        if found is None:
+        match = self._match(self._text, self.end)
+        if match is None:
             return self._scan_slow_path()
-        group = found.lastindex or 0
-        word = found[group]
-        self.end = end = found.end()
+        group = match.lastindex or 0
+        word = match[group]
+        self.end = end = match.end()
         self._tokens_left -= 1
         if group == _SYMBOL:
             self.at = end - 1
@@ -132,9 +132,9 @@ class Lexer:
     def _skip_blank(self) -> None:
         text, blank = self._text, _JSON_BLANK if self._is_json else _BLANK
         while True:
-            found = blank.match(text, self.end)
-            if found is not None and found.end() > self.end:
-                self.end = found.end()
+            match = blank.match(text, self.end)
+            if match is not None and match.end() > self.end:
+                self.end = match.end()
             elif not self._is_json and text.startswith("/*", self.end):
                 end = text.find("*/", self.end + 2)
                 if end < 0:
@@ -154,9 +154,9 @@ class Lexer:
             return self._scan_string()
         if char == "<":
             return self._scan_heredoc()
-        if found := _NUMBER.match(text, at):
-            is_float = bool(found[1] or found[2] or found[0].lstrip("-").startswith("."))
-            return self._number(found[0], is_float, found.end())
+        if match := _NUMBER.match(text, at):
+            is_float = bool(match[1] or match[2] or match[0].lstrip("-").startswith("."))
+            return self._number(match[0], is_float, match.end())
         return self._scan_symbol()
 
     def _scan_symbol(self) -> TokenType:
@@ -197,8 +197,8 @@ class Lexer:
         """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
         text, at, braces = self._text, self.at + 1, 0
         while True:
-            if found := _STRING_STEP.match(text, at):
-                at = found.end()
+            if match := _STRING_STEP.match(text, at):
+                at = match.end()
             char = text[at : at + 1]
             if char == "" or (char == "\n" and braces == 0):
                 raise self.build_error("literal not terminated", at)
@@ -240,18 +240,18 @@ class Lexer:
     def _scan_json_token(self) -> TokenType:
         text, at = self._text, self.at
         if text[at] == '"':
-            found = _JSON_STRING.match(text, at)
-            if found is None:
+            match = _JSON_STRING.match(text, at)
+            if match is None:
                 raise self.build_error("literal not terminated")
             try:
-                value = decode_json_string(found[1])
+                value = decode_json_string(match[1])
             except ValueError as error:
                 raise self.build_error(str(error)) from None
-            return self._accept_token("STRING", value, found.end())
-        if found := _JSON_NUMBER.match(text, at):
-            return self._number(found[0], bool(found[1] or found[2]), found.end())
-        if found := _JSON_WORD.match(text, at):
-            if found[0] == "null":
-                return self._accept_token("NULL", None, found.end())
-            return self._accept_token("BOOL", found[0] == "true", found.end())
+            return self._accept_token("STRING", value, match.end())
+        if match := _JSON_NUMBER.match(text, at):
+            return self._number(match[0], bool(match[1] or match[2]), match.end())
+        if match := _JSON_WORD.match(text, at):
+            if match[0] == "null":
+                return self._accept_token("NULL", None, match.end())
+            return self._accept_token("BOOL", match[0] == "true", match.end())
         return self._scan_symbol()

@@ -30,7 +30,7 @@ def decode_string(body: str) -> str:
 
     `${...}` is kept verbatim, including escapes. Raises EscapeInvalid, or another ValueError for invalid UTF-8.
     """
-    made = bytearray()
+    decoded = bytearray()
     at = 0
     while at < len(body):
         piece = _PIECE.match(body, at)
@@ -39,20 +39,20 @@ def decode_string(body: str) -> str:
         kind, start, at = piece.lastgroup, at, piece.end()
         if kind == "open":
             end = _find_interpolation_end(body, at)
-            made += body[piece.start() : end].encode()
+            decoded += body[piece.start() : end].encode()
             at = end
         elif kind in ("text", "dollar"):
-            made += piece[0].encode()
+            decoded += piece[0].encode()
         elif kind == "simple":
-            made += _SIMPLE[piece["simple"]].encode()
+            decoded += _SIMPLE[piece["simple"]].encode()
         elif kind == "octal":
-            made += _encode_byte(int(piece["octal"], 8), start)
+            decoded += _encode_byte(int(piece["octal"], 8), start)
         elif kind == "byte":
-            made += _encode_byte(int(piece["byte"], 16), start)
+            decoded += _encode_byte(int(piece["byte"], 16), start)
         else:
-            made += _encode_code_point(int(piece["short"] or piece["long"], 16), start)
+            decoded += _encode_code_point(int(piece["short"] or piece["long"], 16), start)
     try:
-        return made.decode()
+        return decoded.decode()
     except UnicodeDecodeError:
         raise ValueError("illegal UTF-8 encoding") from None
 

@@ -208,7 +208,7 @@ def _parse_expiration(body: hcl.ObjectValue) -> float:
     try:
         if text.isascii() and text.isdigit():
             return float(text)
-        moment = datetime.fromisoformat(text)
-        return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
+        expiration = datetime.fromisoformat(text)
+        return (expiration if expiration.tzinfo else expiration.replace(tzinfo=UTC)).timestamp()
     except (ValueError, OverflowError):
         raise _ParseError("invalid expiration time: could not parse string as date and time") from None

@@ -138,12 +138,12 @@ class PasswordGenerator:
         """
         width = 1 if bound <= 1 << 8 else 3
         limit = (1 << 8 * width) // bound * bound
-        found: list[int] = []
-        while len(found) < count:
-            raw = self._random_bytes(width * (count - len(found)))  # one system call for all remaining values
+        integers: list[int] = []
+        while len(integers) < count:
+            raw = self._random_bytes(width * (count - len(integers)))  # one system call for all remaining values
             drawn = (int.from_bytes(raw[at : at + width], "big") for at in range(0, len(raw), width))
-            found += [number % bound for number in drawn if number < limit]
-        return found
+            integers += [number % bound for number in drawn if number < limit]
+        return integers
 
 
 def _is_compliant(characters: list[str], policy: PasswordPolicy) -> bool:

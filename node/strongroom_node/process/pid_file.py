@@ -22,8 +22,8 @@ class PidFile:
         if self._path is None:
             return
         with os.fdopen(os.open(self._path, _FLAGS, 0o600), "w") as file:
-            found = os.fstat(file.fileno())
-            if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
+            status = os.fstat(file.fileno())
+            if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
                 raise OSError(errno.EINVAL, "the pid file is no plain file", str(self._path))
             file.truncate(0)
             file.write(f"{os.getpid()}\n")

@@ -46,15 +46,15 @@ class ConsulAgent:
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
         url = f"{self.base}/v1/{path}"
         try:
-            answer = await web.send_request(
+            response = await web.send_request(
                 method, url, headers=headers, body=body, tls=self.tls, seconds=seconds, unix_socket=self.unix_socket
             )
         except web.WebFailed as error:
             raise ConsulRequestFailed(f"{address} is unreachable: {error}") from error
-        if answer.status != 200:
-            reason = answer.body[:200].decode(errors="replace").strip()
-            raise ConsulRequestFailed(f"{address} responded with status {answer.status}: {reason}", answer.status)
-        return answer.body
+        if response.status != 200:
+            reason = response.body[:200].decode(errors="replace").strip()
+            raise ConsulRequestFailed(f"{address} responded with status {response.status}: {reason}", response.status)
+        return response.body
 
     def _read_token(self) -> str:
         try:

@@ -56,15 +56,15 @@ class ConsulRegistration:
             raise PublishFailed(str(error)) from error
 
 
-def make(settings: Mapping[str, Any], place: ServiceEndpoint, environ: Mapping[str, str]) -> ConsulRegistration:
+def make(settings: Mapping[str, Any], endpoint: ServiceEndpoint, environ: Mapping[str, str]) -> ConsulRegistration:
     """Create the registration from its stanza. Raises ValueError."""
     name = settings.get("service") or "vault"
     service = {
-        "ID": f"{name}:{place.host}:{place.port}",
+        "ID": f"{name}:{endpoint.host}:{endpoint.port}",
         "Name": name,
-        "Address": settings.get("service_address", place.host),  # "" means the address of the Consul node
-        "Port": place.port,
-        "Meta": {**settings.get("service_meta", {}), "version": place.version},
+        "Address": settings.get("service_address", endpoint.host),  # "" means the address of the Consul node
+        "Port": endpoint.port,
+        "Meta": {**settings.get("service_meta", {}), "version": endpoint.version},
     }
     check_seconds = max(settings.get("check_timeout") or CHECK_TTL_SECONDS, CHECK_TTL_SECONDS_MIN)
     return ConsulRegistration(

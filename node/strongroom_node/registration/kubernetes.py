@@ -56,20 +56,20 @@ class KubernetesRegistration:
             raise PublishFailed(f"{self._folder} has no token and certificate of an account: {error}") from error
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
-            answer = await web.send_request(
+            response = await web.send_request(
                 "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls
             )
         except web.WebFailed as error:
             raise PublishFailed(f"the Kubernetes API is unreachable: {error}") from error
-        if answer.status == 403:
+        if response.status == 403:
             raise PublishFailed("the pod's account may not patch its pod: allow `get` and `patch` on pods in a role")
-        if answer.status != 200:
-            raise PublishFailed(f"the Kubernetes API responded with status {answer.status}")
+        if response.status != 200:
+            raise PublishFailed(f"the Kubernetes API responded with status {response.status}")
 
 
 def make(
     settings: Mapping[str, Any],
-    place: ServiceEndpoint,
+    endpoint: ServiceEndpoint,
     environ: Mapping[str, str],
     folder: Path = SERVICE_ACCOUNT_DIRECTORY,
 ) -> KubernetesRegistration:
@@ -87,4 +87,4 @@ def make(
         raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this is no pod")
     base = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
     path = f"/api/v1/namespaces/{names['namespace']}/pods/{names['pod_name']}"
-    return KubernetesRegistration(base, path, place.version, folder)
+    return KubernetesRegistration(base, path, endpoint.version, folder)

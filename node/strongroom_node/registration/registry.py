@@ -49,8 +49,8 @@ class ServiceRegistration(Protocol):
 
 
 def create_registration(
-    kind: str, settings: Mapping[str, Any], place: ServiceEndpoint, environ: Mapping[str, str]
+    kind: str, settings: Mapping[str, Any], endpoint: ServiceEndpoint, environ: Mapping[str, str]
 ) -> ServiceRegistration:
     """Create a registration from its stanza. Raises ValueError for invalid settings."""
-    made: ServiceRegistration = import_module(BUILTIN[kind]).make(settings, place, environ)
-    return made
+    registration: ServiceRegistration = import_module(BUILTIN[kind]).make(settings, endpoint, environ)
+    return registration

@@ -155,8 +155,8 @@ async def _resolve_credentials(session: Any) -> AWSKeys | None:
     from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - an extra
 
     try:
-        found = await session.get_credentials()
-        keys = None if found is None else await found.get_frozen_credentials()
+        credentials = await session.get_credentials()
+        keys = None if credentials is None else await credentials.get_frozen_credentials()
     except (BotoCoreError, ClientError) as error:  # its message may quote a response that holds credentials
         raise UpstreamFailed(f"AWS' SDK gets no keys for this node: {type(error).__name__}") from None
     return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
@@ -190,17 +190,17 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
 
 async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
     try:
-        answer = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
+        response = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
     except web.WebFailed as error:
         raise AWSUnavailable(f"AWS is unreachable: {error}") from error
-    root = _parse_xml(answer.body)
-    if answer.status == 200 and root is not None:
+    root = _parse_xml(response.body)
+    if response.status == 200 and root is not None:
         return root
     code = "" if root is None else root.findtext(".//{*}Code", "")
     is_throttled = "Throttl" in code or code == "RequestLimitExceeded"  # the second is EC2's
-    if answer.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
-        message = f"AWS responded to {action} with status {answer.status}"
-        raise AWSUnavailable(message, is_throttled=is_throttled, status=answer.status)
+    if response.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
+        message = f"AWS responded to {action} with status {response.status}"
+        raise AWSUnavailable(message, is_throttled=is_throttled, status=response.status)
     raise AWSErrorResponse(action, code, "" if root is None else _extract_error_message(code, root))
 
 

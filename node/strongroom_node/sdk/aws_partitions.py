@@ -44,10 +44,10 @@ def build_service_host(service: str, region: str) -> str:
 
 def is_sts(host: str) -> bool:
     """Return whether a host is a global or regional endpoint of the Security Token Service."""
-    found = _STS.fullmatch(host)
-    if found is None:
+    match = _STS.fullmatch(host)
+    if match is None:
         return host in {"sts.amazonaws.com", "sts-fips.amazonaws.com"}
-    return found["domain"] == find_region_partition(found["region"]).domain
+    return match["domain"] == find_region_partition(match["region"]).domain
 
 
 def find_region_partition(region: str) -> Partition:

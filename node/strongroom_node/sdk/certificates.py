@@ -52,9 +52,9 @@ def encode_pem(label: str, der: bytes) -> str:
 def parse_pem_blocks(text: str) -> list[Block]:
     """Return the blocks of a PEM string, ignoring text between them. Raises ValueError for a malformed block."""
     blocks = []
-    for found in _BLOCK.finditer(text):
+    for match in _BLOCK.finditer(text):
         try:
-            blocks.append(Block(found[1], decode_base64("".join(found[2].split()))))
+            blocks.append(Block(match[1], decode_base64("".join(match[2].split()))))
         except Base64Invalid as error:
             raise ValueError(str(error)) from error
     if text.count("-----BEGIN ") != len(blocks):

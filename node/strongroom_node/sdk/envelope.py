@@ -29,7 +29,7 @@ def envelope(request_id: str, response: Response) -> dict[str, Any]:
 
 
 def _format_wrap_info(info: WrapInfo) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    formatted: dict[str, Any] = {
         "token": info.token,
         "accessor": info.accessor,
         "ttl": info.ttl,
@@ -37,21 +37,21 @@ def _format_wrap_info(info: WrapInfo) -> dict[str, Any]:
         "creation_path": info.creation_path,
     }
     if info.wrapped_accessor:
-        shown["wrapped_accessor"] = info.wrapped_accessor
-    return shown
+        formatted["wrapped_accessor"] = info.wrapped_accessor
+    return formatted
 
 
 def _format_auth(auth: Auth) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    formatted: dict[str, Any] = {
         "client_token": auth.client_token,
         "accessor": auth.accessor,
         "policies": auth.policies,
         "token_policies": auth.token_policies,
     }
     if auth.identity_policies:
-        shown["identity_policies"] = auth.identity_policies
+        formatted["identity_policies"] = auth.identity_policies
     return {
-        **shown,
+        **formatted,
         "metadata": auth.metadata or None,
         "lease_duration": auth.lease_duration,
         "renewable": auth.renewable,

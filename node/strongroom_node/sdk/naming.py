@@ -33,13 +33,13 @@ def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
 
 
 def _find_name(path: Path) -> NamedPath | None:
-    for found in _PLACEHOLDER.finditer(path.pattern):
-        declared = path.fields.get(found[1])
+    for match in _PLACEHOLDER.finditer(path.pattern):
+        declared = path.fields.get(match[1])
         if declared is None or (declared.fold is Field.fold and not declared.has_slash):
             continue
-        first = path.pattern.count("/", 0, found.start())
+        first = path.pattern.count("/", 0, match.start())
         fold = None if declared.fold is Field.fold else declared.fold
-        return NamedPath(path, found[1], Spelling(first, None if found[2] else first + 1, fold, declared.has_slash))
+        return NamedPath(path, match[1], Spelling(first, None if match[2] else first + 1, fold, declared.has_slash))
     return None
 
 

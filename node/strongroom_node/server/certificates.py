@@ -52,11 +52,11 @@ def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: flo
     It is due in the last third of its lifetime, if it is self-signed, or if its SANs differ from `names`. Empty `names`
     skips the SAN comparison.
     """
-    begins, ends = (
+    not_before, not_after = (
         moment.timestamp() for moment in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
     )
     return (
-        now >= ends - (ends - begins) / 3
+        now >= not_after - (not_after - not_before) / 3
         or _is_self_signed(certificate)
         or (bool(names) and _read_sans(certificate) != set(_build_sans(names)))
     )
@@ -130,8 +130,8 @@ class ListenerCertificateRenewer:
             text = await self._request_certificate(config, key)
             await asyncio.to_thread(_store_key_pair, path, key, text)
         except (RequestError, StorageError, OSError) as error:
-            ends = "" if held is None else held.not_valid_after_utc.isoformat()
-            _log.warning("certificate was not renewed", listener=config.address, reason=str(error), ends=ends)
+            expiry = "" if held is None else held.not_valid_after_utc.isoformat()
+            _log.warning("certificate was not renewed", listener=config.address, reason=str(error), ends=expiry)
             return pause
         self._asked[config.tls_cert_file] = config.tls_pki_names
         self._reload()

@@ -64,12 +64,12 @@ def lock_memory() -> None:
         raise MemoryLockFailed(os.strerror(ctypes.get_errno()))
 
 
-def unlock_files(folder: Path) -> int:
+def unlock_files(directory: Path) -> int:
     """Unlock the memory maps of files under a directory, and return their number.
 
     They hold only ciphertext and may be larger than memory.
     """
-    prefix = f"{folder.resolve()}/"
+    prefix = f"{directory.resolve()}/"
     libc = _load_libc()
     count = 0
     for line in Path("/proc/self/maps").read_text(errors="replace").splitlines():
@@ -80,10 +80,10 @@ def unlock_files(folder: Path) -> int:
     return count
 
 
-async def keep_files_unlocked(folder: Path) -> None:
+async def keep_files_unlocked(directory: Path) -> None:
     """Unlock the maps periodically, because they grow. Runs until canceled."""
     while True:
-        unlock_files(folder)
+        unlock_files(directory)
         await asyncio.sleep(UNLOCK_INTERVAL_SECONDS)
 
 

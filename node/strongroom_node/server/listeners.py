@@ -41,14 +41,14 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
         context = listener.context
         if not isinstance(context, ServerContext) or context.life is None:
             continue
-        begins, ends = (dt.datetime.fromtimestamp(moment, dt.UTC).isoformat() for moment in context.life)
+        not_before, not_after = (dt.datetime.fromtimestamp(moment, dt.UTC).isoformat() for moment in context.life)
         if now > context.life[1]:
-            _log.warning("certificate has ended, no client connects", listener=listener.settings.label, ended=ends)
+            _log.warning("certificate has ended, no client connects", listener=listener.settings.label, ended=not_after)
         elif now < context.life[0]:
             _log.warning(
                 "certificate is not valid yet by the clock of this machine",
                 listener=listener.settings.label,
-                begins=begins,
+                begins=not_before,
                 clock=dt.datetime.fromtimestamp(now, dt.UTC).isoformat(timespec="seconds"),
             )
 

@@ -93,13 +93,13 @@ def extract_dial_address(cluster_addr: str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def load_or_create_node_id(folder: Path) -> str:
+def load_or_create_node_id(directory: Path) -> str:
     """Return the node ID stored in the data directory, generating it on first use."""
-    file = folder / NODE_ID_FILE
+    file = directory / NODE_ID_FILE
     try:
         return file.read_text(encoding="ascii").strip()
     except FileNotFoundError:
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         made = random_uuid()
         replace_file(file, made.encode())
         return made
@@ -127,9 +127,9 @@ def require_own_data(folder: Path, node_id: str) -> None:
     )
 
 
-def record_data_owner(folder: Path, node_id: str) -> None:
+def record_data_owner(directory: Path, node_id: str) -> None:
     """Record the node ID that owns an opened data directory. On a full disk, this is deferred to the next start."""
-    file = folder / VOTER_FILE
+    file = directory / VOTER_FILE
     if file.exists() and file.read_text(encoding="utf-8") == node_id:
         return
     try:

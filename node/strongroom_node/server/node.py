@@ -103,10 +103,10 @@ class ServerNode:
         self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
         if board is not None and shared is not None:
-            answers = WorkerHandlers(
+            handlers = WorkerHandlers(
                 self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked
             )
-            self.workers = WorkerPool(self.core, shared, answers, board, workers)
+            self.workers = WorkerPool(self.core, shared, handlers, board, workers)
         self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: log.lines_lost)))
         self.metrics.readings += [
             lambda: collect_cheap_readings(self.core),
@@ -258,17 +258,17 @@ class ServerNode:
             return False
         for notice in plan.loaded.notices:
             _log.warning(str(notice))
-        wanted = plan_reload(self.config, self.apply_flag_overrides(plan.config))
-        self.config = wanted.config
-        if "log_level" in wanted.changed:
-            self._log.configure_level(wanted.config.log_level)
-        self.core.parts.lockout.configure(wanted.config.user_lockout)
-        for setting in wanted.needs_restart:
+        reload_plan = plan_reload(self.config, self.apply_flag_overrides(plan.config))
+        self.config = reload_plan.config
+        if "log_level" in reload_plan.changed:
+            self._log.configure_level(reload_plan.config.log_level)
+        self.core.parts.lockout.configure(reload_plan.config.user_lockout)
+        for setting in reload_plan.needs_restart:
             _log.warning("setting waits for a restart", setting=setting)
         self.core.auditing.reload(build_audit_rules(self.config, self.options))
         is_good = all((self._seals.reload(self.config.seals), self._reload_listeners()))
         self._renewal.wake()
-        _log.info("configuration reloaded", changed=",".join(wanted.changed))
+        _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
         return is_good
 
     def apply_flag_overrides(self, config: ServerConfig) -> ServerConfig:

@@ -70,36 +70,36 @@ def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> 
     return ConsulLock(agent, f"{path}/core/lock", config.api_addr or get_hostname(), is_active, seconds)
 
 
-def create_private_directory(folder: Path) -> None:
+def create_private_directory(directory: Path) -> None:
     """Create a private directory in a world-writable location.
 
     Raises ConfigInvalid if the path is not a directory, belongs to another user, or is writable by others.
     """
-    folder.mkdir(mode=0o700, exist_ok=True)
-    found = folder.lstat()
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o022:
+    directory.mkdir(mode=0o700, exist_ok=True)
+    status = directory.lstat()
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o022:
         raise ConfigInvalid(
-            f'storage "postgresql": {folder} is not this user\'s alone; set `path` to a private directory'
+            f'storage "postgresql": {directory} is not this user\'s alone; set `path` to a private directory'
         )
 
 
 def _build_settings(config: ServerConfig, kept_id: str) -> PostgresqlSettings:
     """Build the storage settings from the configuration. Raises ConfigInvalid or ClusterError."""
     storage = config.storage
-    given = {} if storage is None else storage.settings
+    settings = {} if storage is None else storage.settings
     first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first is None:
         raise ConfigInvalid('storage "postgresql" needs a listener "tcp" with a cluster_address')
     host, port = split_address(first.cluster_address)
     return PostgresqlSettings(
-        validate_node_id(given.get("node_id") or kept_id),
+        validate_node_id(settings.get("node_id") or kept_id),
         host,
         port,
         _choose_advertised_address(config, port),
-        parse_connection_url(given.get("connection_url", "")),
-        given.get("table") or "strongroom",
-        may_create=not given.get("skip_create_table", False),
-        connect_retries_max=given.get("max_connect_retries", 1),
+        parse_connection_url(settings.get("connection_url", "")),
+        settings.get("table") or "strongroom",
+        may_create=not settings.get("skip_create_table", False),
+        connect_retries_max=settings.get("max_connect_retries", 1),
     )
 
 

@@ -43,22 +43,22 @@ class LogMessage:
 
 def format_standard_line(entry: LogMessage) -> str:
     """Format an entry as `TIME [LEVEL] name: event: key=value`, followed by a newline."""
-    moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    timestamp = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     name = f" {_format_value(entry.name)}:" if entry.name else ""
     event = _escape_unprintable(_sanitize_value(entry.event))
     fields = " ".join(f"{_format_value(key)}={_format_value(value)}" for key, value in entry.fields.items())
-    return f"{moment} {LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
+    return f"{timestamp} {LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
 
 
 def format_json_line(entry: LogMessage) -> str:
     """Format an entry as a line of JSON with `@level`, `@message`, `@module` and `@timestamp`."""
-    moment = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-    made: dict[str, Any] = {"@level": entry.level, "@message": _sanitize_value(entry.event), "@timestamp": moment}
+    timestamp = datetime.fromtimestamp(entry.at, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+    line: dict[str, Any] = {"@level": entry.level, "@message": _sanitize_value(entry.event), "@timestamp": timestamp}
     if entry.name:
-        made["@module"] = entry.name
+        line["@module"] = entry.name
     for key, value in entry.fields.items():
-        made[key if not key.startswith("@") else f"_{key[1:]}"] = _convert_to_json_value(value)
-    return json.dumps(made, separators=(",", ":"), sort_keys=True) + "\n"
+        line[key if not key.startswith("@") else f"_{key[1:]}"] = _convert_to_json_value(value)
+    return json.dumps(line, separators=(",", ":"), sort_keys=True) + "\n"
 
 
 FORMATS: Final[Mapping[str, Callable[[LogMessage], str]]] = {"standard": format_standard_line, "json": format_json_line}

@@ -297,12 +297,12 @@ def get_hostname() -> str:
     return socket.gethostname()
 
 
-def _normalize_labels(name: str, given: dict[str, str]) -> Labels:
+def _normalize_labels(name: str, labels: dict[str, str]) -> Labels:
     """Return the labels in sorted order. An undeclared metric or label is a bug and raises KeyError."""
-    unknown = given.keys() - set(_BY_NAME[name].labels)
+    unknown = labels.keys() - set(_BY_NAME[name].labels)
     if unknown:
         raise KeyError(f"{name} has no label {', '.join(sorted(unknown))}")
-    return tuple(sorted(given.items()))
+    return tuple(sorted(labels.items()))
 
 
 def _build_summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> MetricPoint:

@@ -79,11 +79,11 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
 
 
 def _encode_varint(value: int) -> bytes:
-    made = bytearray()
+    encoded = bytearray()
     while value > 0x7F:
-        made.append(value & 0x7F | 0x80)
+        encoded.append(value & 0x7F | 0x80)
         value >>= 7
-    return bytes([*made, value])
+    return bytes([*encoded, value])
 
 
 def _encode_int_field(field: int, value: int) -> bytes:

@@ -25,15 +25,15 @@ _TYPES_MAX: Final = 500
 
 def profile_tasks_and_threads() -> Profile:
     """Profile the stacks of all threads and of all tasks on this event loop."""
-    found = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
-    found.update(_capture_stack(frame) for frame in _get_thread_frames().values())
-    return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
+    stacks = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
+    stacks.update(_capture_stack(frame) for frame in _get_thread_frames().values())
+    return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
 def profile_threads() -> Profile:
     """Profile the stacks of all threads."""
-    found = Counter(_capture_stack(frame) for frame in _get_thread_frames().values())
-    return Profile((("count", "count"),), {stack: (count,) for stack, count in found.items()})
+    stacks = Counter(_capture_stack(frame) for frame in _get_thread_frames().values())
+    return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
 def profile_heap() -> Profile:

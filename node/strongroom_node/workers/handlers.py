@@ -97,20 +97,20 @@ class WorkerHandlers:
     async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         request = decode_request(payload, defer_forwarded_body)
         try:
-            answer = encode_response(request.id, await self._core.traffic.handle(request))
+            response = encode_response(request.id, await self._core.traffic.handle(request))
         except RedirectToActive:
             raise
         except (RequestError, StorageError) as error:
-            answer = build_exception_response(error, request.id, has_effect=request.has_effect)
-        return pack_response(answer, request.index)
+            response = build_exception_response(error, request.id, has_effect=request.has_effect)
+        return pack_response(response, request.index)
 
     async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         number, method, headers, path, query, body = msgpack.decode(
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
         head = RequestHead(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
-        answer = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
-        return pack_response(answer if isinstance(answer, EncodedResponse) else await answer)
+        response = self._listeners[number].responder.handle_local_endpoint(head, body, path, query)
+        return pack_response(response if isinstance(response, EncodedResponse) else await response)
 
     async def _build_startup_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""

@@ -110,20 +110,20 @@ def serialize_core_config(config: CoreConfig) -> CoreConfig:
 
 def serialize_listener(settings: ListenerSettings) -> dict[str, Any]:
     """Serialize a listener's settings. The PROXY protocol is omitted, because the core process handles it."""
-    told: dict[str, Any] = msgspec.to_builtins(replace(settings, proxy_protocol=None), enc_hook=str)
-    return told
+    encoded: dict[str, Any] = msgspec.to_builtins(replace(settings, proxy_protocol=None), enc_hook=str)
+    return encoded
 
 
 _TYPES: Final = get_type_hints(ListenerSettings)
 
 
-def deserialize_listener(told: dict[str, Any]) -> ListenerSettings:
+def deserialize_listener(encoded: dict[str, Any]) -> ListenerSettings:
     """Restore listener settings from the result of `serialize_listener`."""
-    forwarded = told.pop("forwarded_for")
+    forwarded = encoded.pop("forwarded_for")
     networks = tuple(ip_network(network) for network in forwarded.pop("authorized"))
     fields = {
         name: msgspec.convert(value, _TYPES[name], dec_hook=lambda kind, text: kind(text))
-        for name, value in told.items()
+        for name, value in encoded.items()
         if value is not None
     }
     return ListenerSettings(**fields, forwarded_for=ForwardedFor(networks, **forwarded))

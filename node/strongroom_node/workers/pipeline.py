@@ -64,12 +64,12 @@ class WorkerGateway(Gateway):
         """Return True: forwarding to the core process is always allowed."""
         return True
 
-    def _wants_active(self, request: Request, wanted: RequiredIndex) -> bool:
+    def _wants_active(self, request: Request, required_index: RequiredIndex) -> bool:
         """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
         route = self._router.find(request.path)
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._where(request) is not Where.ANY
-        return super()._wants_active(request, wanted)
+        return super()._wants_active(request, required_index)
 
 
 class WorkerMetrics(Metrics):
@@ -110,15 +110,15 @@ def build_pipeline(
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
     async def keep(records: bytes) -> None:
-        answer = await sender.forward("", "", RECORDS, records, AUDIT_TIMEOUT_SECONDS)
-        if answer.header:
-            raise RecordLost(answer.header.get(LOST, ""))
+        response = await sender.forward("", "", RECORDS, records, AUDIT_TIMEOUT_SECONDS)
+        if response.header:
+            raise RecordLost(response.header.get(LOST, ""))
 
     async def forward(header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
-        answer = await sender.forward("", "", header, payload, patience_seconds)
-        if REDIRECT in answer.header:
-            raise RedirectToActive(answer.header[REDIRECT])
-        return answer
+        response = await sender.forward("", "", header, payload, patience_seconds)
+        if REDIRECT in response.header:
+            raise RedirectToActive(response.header[REDIRECT])
+        return response
 
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))

@@ -90,10 +90,10 @@ class WorkerService:
 
         Afterward, only the barrier holds keys.
         """
-        answer = await self._sender.forward("", "", STARTUP, b"", REQUEST_TIMEOUT_SECONDS)
-        if answer.header:
+        response = await self._sender.forward("", "", STARTUP, b"", REQUEST_TIMEOUT_SECONDS)
+        if response.header:
             return False
-        orders = msgpack.decode(answer.payload, type=StartupSettings)
+        orders = msgpack.decode(response.payload, type=StartupSettings)
         if orders.locks_memory:
             self._lock_memory(Path(orders.store))
         mirror = MirrorStore(Path(orders.store), self._questions.request_read_index, lambda: self._board.standing)
@@ -103,9 +103,9 @@ class WorkerService:
         mirror.barrier.unseal(orders.root_key)
         self._mirror = mirror
         self._inner = inner = build_pipeline(mirror, orders.core, self._sender, self._tally, self._board.buckets)
-        for number, told in enumerate(orders.settings.listeners):
+        for number, encoded in enumerate(orders.settings.listeners):
             responder = WorkerResponder(
-                inner, deserialize_listener(told), number, partial(self._return_connection, number)
+                inner, deserialize_listener(encoded), number, partial(self._return_connection, number)
             )
             listener = Listener(responder)
             listener.start_without_socket()
@@ -145,9 +145,9 @@ class WorkerService:
     async def _fetch_root_key(self, barrier: Barrier) -> None:
         """Fetch the next root key. Until it arrives, the core process serves the data encrypted under it."""
         try:
-            answer = await self._sender.forward("", "", ROOT_KEY, b"", REQUEST_TIMEOUT_SECONDS)
-            if not answer.header:
-                barrier.keys.import_root_key(answer.payload)
+            response = await self._sender.forward("", "", ROOT_KEY, b"", REQUEST_TIMEOUT_SECONDS)
+            if not response.header:
+                barrier.keys.import_root_key(response.payload)
         except (ClusterError, StorageError) as error:
             _log.debug("no root key", error=type(error).__name__)
 
@@ -177,11 +177,11 @@ class WorkerService:
 
     async def _reload_settings(self) -> None:
         """Fetch and apply the current settings. Certificates are always reloaded."""
-        answer = await self._sender.forward("", "", SETTINGS, b"", REQUEST_TIMEOUT_SECONDS)
-        settings = msgpack.decode(answer.payload, type=WorkerSettings)
+        response = await self._sender.forward("", "", SETTINGS, b"", REQUEST_TIMEOUT_SECONDS)
+        settings = msgpack.decode(response.payload, type=WorkerSettings)
         self._log.verbosity = settings.verbosity
-        for listener, told in zip(self._listeners, settings.listeners, strict=True):
-            listener.apply_settings(deserialize_listener(told))
+        for listener, encoded in zip(self._listeners, settings.listeners, strict=True):
+            listener.apply_settings(deserialize_listener(encoded))
             try:
                 listener.reload_certificates()
             except TLSInvalid as error:

@@ -221,13 +221,13 @@ class LMDBBackend:
 
     def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
-        moment = LMDBReadView(self._env.begin(), self._moments.discard)
-        self._moments.add(moment)
-        return moment
+        read_view = LMDBReadView(self._env.begin(), self._moments.discard)
+        self._moments.add(read_view)
+        return read_view
 
     def _end_moments(self) -> None:
-        for moment in list(self._moments):
-            moment.close()
+        for read_view in list(self._moments):
+            read_view.close()
 
     def replace_with(self, file: Path) -> Path:
         """Durably replace this store's file with the synced file of another store on the same file system.
@@ -304,14 +304,14 @@ class LMDBReadView:
         while is_found:
             with self._reading:
                 self._require_transaction()
-                found: list[tuple[bytes, bytes]] = []
+                items: list[tuple[bytes, bytes]] = []
                 size = 0
-                while is_found and size < _SLICE_BYTES and len(found) < _SLICE_RECORDS:
+                while is_found and size < _SLICE_BYTES and len(items) < _SLICE_RECORDS:
                     key, record = item = cursor.item()
-                    found.append(item)
+                    items.append(item)
                     size += len(key) + len(record)
                     is_found = cursor.next()
-            yield from found
+            yield from items
 
     def _require_transaction(self) -> Any:
         if self._transaction is None:
@@ -328,13 +328,13 @@ class LMDBReadView:
             self._forget(self)
 
 
-def _open_environment(folder: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:
-    file = folder / DATA_FILE
+def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, is_durable: bool = False) -> Any:
+    file = directory / DATA_FILE
     size = file.stat().st_size if file.exists() else 0
     map_bytes = max(map_bytes_min, 1 << (4 * size).bit_length())
     try:
         return lmdb.open(
-            str(folder),
+            str(directory),
             map_size=map_bytes,
             subdir=True,
             readonly=read_only,

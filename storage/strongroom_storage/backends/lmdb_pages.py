@@ -47,8 +47,8 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
         file.seek(number * page_bytes)
         return file.read(size)
 
-    newest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_AT))
-    waiting, free = [_NUMBER.unpack_from(newest, _FREE_ROOT_AT)[0]], set[int]()
+    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_AT))
+    waiting, free = [_NUMBER.unpack_from(latest, _FREE_ROOT_AT)[0]], set[int]()
     while waiting and waiting[-1] != _NO_PAGE:
         page = read(waiting.pop())
         flags, end = _PAGE.unpack_from(page)

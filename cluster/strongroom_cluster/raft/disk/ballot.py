@@ -106,8 +106,8 @@ class FileBallot:
 def _is_reserve(path: Path) -> bool:
     """Return whether `path` is a regular file with mode 0600, the reserved size and no other hard link."""
     try:
-        found = path.lstat()
+        status = path.lstat()
     except FileNotFoundError:
         return False
-    is_own = stat.S_ISREG(found.st_mode) and stat.S_IMODE(found.st_mode) == 0o600 and found.st_nlink == 1
-    return is_own and found.st_size == _RESERVE_BYTES
+    is_own = stat.S_ISREG(status.st_mode) and stat.S_IMODE(status.st_mode) == 0o600 and status.st_nlink == 1
+    return is_own and status.st_size == _RESERVE_BYTES

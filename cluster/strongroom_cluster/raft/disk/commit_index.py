@@ -18,16 +18,16 @@ _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
 
 
-def save_commit_index(folder: Path, index: int) -> None:
+def save_commit_index(directory: Path, index: int) -> None:
     """Durably record that all entries up to `index` are committed."""
     body = codec.pack([_FORMAT, index])
-    replace_file(folder / COMMIT_INDEX_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
+    replace_file(directory / COMMIT_INDEX_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
 
 
-def load_commit_index(folder: Path) -> int:
+def load_commit_index(directory: Path) -> int:
     """Return the saved commit index, or 0 if the file is missing or corrupt. A lower bound of 0 is always safe."""
     try:
-        content = (folder / COMMIT_INDEX_FILE).read_bytes()
+        content = (directory / COMMIT_INDEX_FILE).read_bytes()
         body = content[_CRC_BYTES:]
         decoded = codec.unpack(body) if int.from_bytes(content[:_CRC_BYTES], "big") == crc32(body) else None
     except (FileNotFoundError, StorageError):

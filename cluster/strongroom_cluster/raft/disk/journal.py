@@ -175,14 +175,14 @@ class RaftJournal:
     def entries_from(self, index: int, bytes_max: int, entries_max: int) -> tuple[LogEntry, ...]:
         """Return the entries from `index` that fit the limits. The first entry may exceed `bytes_max`."""
         at = index - self._entries[0][1]
-        found: list[LogEntry] = []
+        entries: list[LogEntry] = []
         size = 0
         for entry in self._entries[at : at + entries_max]:
             size += len(entry[0])
-            if found and size > bytes_max:
+            if entries and size > bytes_max:
                 break
-            found.append(entry)
-        return tuple(found)
+            entries.append(entry)
+        return tuple(entries)
 
     @property
     def latest_members(self) -> tuple[int, bytes] | None:

@@ -53,14 +53,16 @@ class DiskMonitor:
         self._context.events.log(RaftEvent.PEER_ROOM, peer=peer, room=room.name.lower())
         self._configuration.update_disk_outlook()
 
-    def should_transfer_leadership(self, moment: float) -> bool:
+    def should_transfer_leadership(self, current_time: float) -> bool:
         """Return whether to transfer leadership to voters that have space and form a quorum without this node.
 
         After returning True, return False for `TRANSFER_RETRY_SECONDS`.
         """
-        is_due = self._context.space.room and self._configuration.outlook.can_do_without and moment >= self._leave_at
+        is_due = (
+            self._context.space.room and self._configuration.outlook.can_do_without and current_time >= self._leave_at
+        )
         if is_due:
-            self._leave_at = moment + TRANSFER_RETRY_SECONDS
+            self._leave_at = current_time + TRANSFER_RETRY_SECONDS
         return bool(is_due)
 
     def _delay_transfer(self) -> None:

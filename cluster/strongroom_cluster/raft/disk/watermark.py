@@ -167,12 +167,12 @@ class FileWatermark:
             self._file = -1
 
     def _read(self, at: int) -> LogEnd:
-        found = os.pread(self._file, _RECORD_BYTES, at)
-        if len(found) == _RECORD_BYTES and _CRC.unpack_from(found)[0] == crc32(found[_CRC.size :]):
-            version, term, index = _FIELDS.unpack_from(found, _CRC.size)
+        record = os.pread(self._file, _RECORD_BYTES, at)
+        if len(record) == _RECORD_BYTES and _CRC.unpack_from(record)[0] == crc32(record[_CRC.size :]):
+            version, term, index = _FIELDS.unpack_from(record, _CRC.size)
             if version == _FORMAT:
                 return LogEnd(term, index)
-        if any(found):
+        if any(record):
             _log.warning("mark of what was acknowledged cannot be read", file=str(self._path), offset=at)
         return EMPTY_LOG_END
 

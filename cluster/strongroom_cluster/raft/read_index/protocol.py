@@ -42,25 +42,25 @@ class ReadIndexProtocol:
         self._asked = asked  # reads waiting for the leader's response
         self._wake = wake
 
-    def request_read_index(self, answer: ReadCallback) -> None:
-        """Request a read index. `answer` receives it once it is applied locally, or None on failure.
+    def request_read_index(self, callback: ReadCallback) -> None:
+        """Request a read index. `callback` receives it once it is applied locally, or None on failure.
 
         Call `send_requests` soon afterwards, once for all pending reads.
         """
         deadline = now() + self._context.timings.read_seconds_max
         if self._configuration.is_removed or self._configuration.is_excluded:
-            answer(None)
+            callback(None)
         elif self._raft.is_leader:
-            self._proved.add(answer, deadline)
+            self._proved.add(callback, deadline)
         else:
-            self._asked.add(answer, deadline)
+            self._asked.add(callback, deadline)
 
-    def send_requests(self, moment: float) -> None:
+    def send_requests(self, current_time: float) -> None:
         """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
-            self._request_read_index(moment)
+            self._request_read_index(current_time)
         elif self._proved.needs_round and not self._proved.is_round_in_flight and self._raft.is_established_leader:
-            self._confirm_leadership(moment)
+            self._confirm_leadership(current_time)
 
     def fail_stale_role_reads(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
@@ -74,17 +74,17 @@ class ReadIndexProtocol:
         self._proved.fail_all()
         self._asked.fail_all()
 
-    def expire(self, moment: float) -> None:
+    def expire(self, current_time: float) -> None:
         """Fail the reads that are past their deadline."""
-        self._proved.expire(moment)
-        self._asked.expire(moment)
+        self._proved.expire(current_time)
+        self._asked.expire(current_time)
 
-    def _confirm_leadership(self, moment: float) -> None:
+    def _confirm_leadership(self, current_time: float) -> None:
         """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
 
         The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
         """
-        fresh = moment - 2 * self._context.timings.heartbeat_seconds
+        fresh = current_time - 2 * self._context.timings.heartbeat_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
         able = [
             (self._raft.get_last_response_time(name, 0.0), name)
@@ -100,12 +100,12 @@ class ReadIndexProtocol:
         for _, name in witnesses:
             self._followers.send_entries(name, progress[name])
 
-    def _request_read_index(self, moment: float) -> None:
+    def _request_read_index(self, current_time: float) -> None:
         """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
         if self._asked.is_idle or leader is None or leader == self._context.name:
             return
-        number = self._asked.next_request_number(moment, self._context.timings.election_seconds_min)
+        number = self._asked.next_request_number(current_time, self._context.timings.election_seconds_min)
         if number:
             self._context.network.send(leader, wire.ReadRequest(self._raft.term, number))
 

@@ -56,13 +56,13 @@ class FollowerReplication:
         """Handle AppendEntries: append the entries that pass the consistency check."""
         if not self.accept_leader(peer, message.term, message.round):
             return
-        place, raft = self._context, self._raft
+        context, raft = self._context, self._raft
         message = self._restoration.truncate_unstaged(peer, message)
-        if place.space.is_full and message.entries:
+        if context.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
-        is_strict = place.corrections.truncates_conflicts_only
-        verdict = match_entries(place.journal, message, truncates_conflicts_only=is_strict)
+        is_strict = context.corrections.truncates_conflicts_only
+        verdict = match_entries(context.journal, message, truncates_conflicts_only=is_strict)
         if verdict.verified is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.handle_append_entries(peer, message.term)
@@ -70,8 +70,8 @@ class FollowerReplication:
             return
         commit = min(message.commit, verdict.verified)
         if verdict.truncates:
-            first, last = verdict.previous_index + 1, place.journal.last_index
-            place.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
+            first, last = verdict.previous_index + 1, context.journal.last_index
+            context.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
         if verdict.entries or verdict.truncates:
             behind = (verdict.previous_index, verdict.previous_term)
             raft.handle_append_entries(peer, message.term, commit, behind, verdict.entries)

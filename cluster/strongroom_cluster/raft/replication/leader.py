@@ -42,12 +42,15 @@ class LeaderReplication:
         """Reset the record of the last round for a new term."""
         self._sent = (0, 0)
 
-    def is_round_due(self, moment: float) -> bool:
+    def is_round_due(self, current_time: float) -> bool:
         """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
         last_index, commit_index = self._sent
         if last_index != self._context.journal.last_index:
             return True
-        return commit_index != self._raft.commit_index and moment >= self._sent_at + self._context.timings.tick_seconds
+        return (
+            commit_index != self._raft.commit_index
+            and current_time >= self._sent_at + self._context.timings.tick_seconds
+        )
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
@@ -69,7 +72,7 @@ class LeaderReplication:
 
     def send_entries(self, peer: str, progress: FollowerProgress) -> None:
         """Send as many entries as the window allows, or a heartbeat if there are none."""
-        place, raft, journal = self._context, self._raft, self._context.journal
+        context, raft, journal = self._context, self._raft, self._context.journal
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
             self._catchup.send(peer, progress, self._round)
             return
@@ -80,7 +83,7 @@ class LeaderReplication:
             term = journal.term_at(start - 1)
             if term is None:
                 raise LogDiverged(f"entry {start - 1} for {peer} is not in the log")
-            place.network.send(
+            context.network.send(
                 peer, wire.AppendEntries(raft.term, raft.commit_index, start - 1, term, entries, self._round)
             )
             if not entries:
@@ -169,8 +172,8 @@ class LeaderReplication:
 
     def record_last_contact(self) -> None:
         """Record the time since each other voter last responded. Called every second on the leader."""
-        moment = now()
+        current_time = now()
         for name in self._configuration.members.voters:
             if name != self._context.name:
-                silence = moment - self._raft.get_last_response_time(name, moment)
+                silence = current_time - self._raft.get_last_response_time(name, current_time)
                 self._context.stats.contact_seconds.observe(silence)

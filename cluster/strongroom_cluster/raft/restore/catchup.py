@@ -45,20 +45,20 @@ class _ProgressTimer:
     def __init__(self, began: float) -> None:
         self._began = self._last = began
 
-    def is_due(self, moment: float) -> bool:
+    def is_due(self, current_time: float) -> bool:
         """Return whether a progress line is due, and restart the interval if so."""
-        if moment - self._last < PROGRESS_INTERVAL_SECONDS:
+        if current_time - self._last < PROGRESS_INTERVAL_SECONDS:
             return False
-        self._last = moment
+        self._last = current_time
         return True
 
-    def seconds(self, moment: float) -> float:
+    def seconds(self, current_time: float) -> float:
         """Return the time elapsed since the transfer started."""
-        return moment - self._began
+        return current_time - self._began
 
-    def fields(self, size: int, moment: float) -> dict[str, Any]:
+    def fields(self, size: int, current_time: float) -> dict[str, Any]:
         """Return the size and duration as log fields."""
-        return {"bytes": size, "seconds": round(self.seconds(moment), 1)}
+        return {"bytes": size, "seconds": round(self.seconds(current_time), 1)}
 
 
 class SnapshotCatchup:
@@ -181,9 +181,9 @@ class SnapshotCatchup:
         """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
             self._request_offset(peer, part, incoming.stored)
-            pace, moment = self._incoming_pace, now()
-            if pace.is_due(moment):
-                fields = pace.fields(incoming.stored, moment)
+            pace, current_time = self._incoming_pace, now()
+            if pace.is_due(current_time):
+                fields = pace.fields(incoming.stored, current_time)
                 self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:

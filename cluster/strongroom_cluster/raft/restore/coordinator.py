@@ -151,14 +151,14 @@ class RestoreCoordinator:
         self.delete_unreferenced()
         order.failed(reason)
 
-    def pump(self, moment: float) -> None:
+    def pump(self, current_time: float) -> None:
         """Advance the requested restore and delete abandoned staged states."""
         for peer in [peer for peer in self._sending if peer not in self._configuration.progress]:
             self._stop_sending(peer)
         if self._order is not None:
-            self._advance_restore(self._order, moment)
-        if moment - self._heard > STAGED_TTL_SECONDS:
-            self._heard = moment
+            self._advance_restore(self._order, current_time)
+        if current_time - self._heard > STAGED_TTL_SECONDS:
+            self._heard = current_time
             self.delete_unreferenced()
 
     def delete_unreferenced(self) -> None:
@@ -171,7 +171,7 @@ class RestoreCoordinator:
             self._drop_incoming()
         self._stages.delete_except(needed)
 
-    def _advance_restore(self, order: _RestoreRequest, moment: float) -> None:
+    def _advance_restore(self, order: _RestoreRequest, current_time: float) -> None:
         members = self._configuration.members
         voters = set(members.voters)
         held = {peer for peer in voters if peer == self._context.name or order.stage in self._holders.get(peer, ())}
@@ -179,19 +179,19 @@ class RestoreCoordinator:
         if not self._raft.is_leader or self._raft.term != order.term:
             self.abort("this node is no longer the leader")
         elif len(held) >= needed and self._node.may_propose:
-            self._majority_since = moment if self._majority_since is None else self._majority_since
+            self._majority_since = current_time if self._majority_since is None else self._majority_since
             is_worth_waiting = any(
                 peer in members and sending.stage == order.stage and sending.quiet_rounds <= QUIET_ROUNDS_MAX
                 for peer, sending in self._sending.items()
             )
-            if is_worth_waiting and moment - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
+            if is_worth_waiting and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
                 return
             self._order = None
             _log.info("restoring", node=self._context.name, holders=",".join(sorted(held)))
             order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
             self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")
-        elif moment - self._moved > IDLE_TIMEOUT_SECONDS:
+        elif current_time - self._moved > IDLE_TIMEOUT_SECONDS:
             self.abort(f"no majority took the snapshot in time; it is missing on {', '.join(sorted(voters - held))}")
 
     # Leader side

@@ -71,48 +71,48 @@ class RaftFileJournal(FileJournal):
         super().reset(index)
 
 
-def finish_installation(folder: StoreDirectory) -> None:
+def finish_installation(directory: StoreDirectory) -> None:
     """Complete an installation that a crash interrupted after its intent was written. Call at startup.
 
     A partially received snapshot is deleted; the leader resends it. Raises JournalCorrupt.
     """
-    intent = folder.path / _INTENT
+    intent = directory.path / _INTENT
     if intent.exists():
-        _resume_installation(folder, intent)
-    shutil.rmtree(folder.path / DRAFT_DIRECTORY, ignore_errors=True)
+        _resume_installation(directory, intent)
+    shutil.rmtree(directory.path / DRAFT_DIRECTORY, ignore_errors=True)
 
 
-def _resume_installation(folder: StoreDirectory, intent: Path) -> None:
+def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
     try:
         index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
         raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
-    _place_checkpoint(folder.path, index)
-    if index not in list_checkpoints(folder.path):
+    _place_checkpoint(directory.path, index)
+    if index not in list_checkpoints(directory.path):
         raise JournalCorrupt(
             f"{intent} names a checkpoint that does not exist; let the node rejoin with an empty directory"
         )
-    for path in sorted(folder.journal.glob("*.log"), reverse=True):
+    for path in sorted(directory.journal.glob("*.log"), reverse=True):
         path.unlink()
-    journal = FileJournal(folder.journal)
+    journal = FileJournal(directory.journal)
     journal.reset(index)
     journal.close()
-    shutil.rmtree(folder.live, ignore_errors=True)
-    (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-    sync_directory(folder.path)
+    shutil.rmtree(directory.live, ignore_errors=True)
+    (directory.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
+    sync_directory(directory.path)
     intent.unlink()
-    sync_directory(folder.path)
+    sync_directory(directory.path)
     _log.info("snapshot installed after all", index=index)
 
 
-def _place_checkpoint(folder: Path, index: int) -> None:
+def _place_checkpoint(directory: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
-    draft, target = folder / DRAFT_DIRECTORY, folder / f"{CHECKPOINT_PREFIX}{index:020d}"
+    draft, target = directory / DRAFT_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
     if (draft / _CHECKPOINT / DATA_FILE).exists():
         if target.exists():
             target.rename(draft / _OLD_CHECKPOINT)
         (draft / _CHECKPOINT).rename(target)
-        sync_directory(folder)
+        sync_directory(directory)
 
 
 class FileSnapshots:
@@ -127,8 +127,8 @@ class FileSnapshots:
     def open_reader(self) -> SnapshotStreamReader:
         """Open a reader on the current state."""
         machine = self._machine
-        moment = self._backend.open_read_view()
-        return SnapshotStreamReader(moment, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
+        read_view = self._backend.open_read_view()
+        return SnapshotStreamReader(read_view, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
     def open_writer(self, index: int, term: int, installed: Callable[[], None]) -> "FileSnapshotWriter":
         """Open a writer for an incoming snapshot."""

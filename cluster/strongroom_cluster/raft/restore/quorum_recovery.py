@@ -61,9 +61,9 @@ class QuorumRecovery:
         return members.generation > self.replaced
 
 
-def find_peers_file(folder: Path) -> Path | None:
+def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
-    found = [folder / place for place in _PLACES if (folder / place).exists()]
+    found = [directory / place for place in _PLACES if (directory / place).exists()]
     if len(found) > 1:
         raise QuorumRecoveryRejected(f"there are both {found[0]} and {found[1]}: keep one")
     return found[0] if found else None
@@ -121,13 +121,13 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     return name, address, not is_non_voter
 
 
-def begin_quorum_recovery(folder: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
+def begin_quorum_recovery(directory: Path, node_id: str, known: Members, last_index: int, now: float) -> None:
     """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
     `known` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call after a crash
     is safe. Raises QuorumRecoveryRejected.
     """
-    path = find_peers_file(folder)
+    path = find_peers_file(directory)
     if path is None:
         return
     members = parse_peers_file(path, node_id)
@@ -140,7 +140,7 @@ def begin_quorum_recovery(folder: Path, node_id: str, known: Members, last_index
     generation = max(known.generation + 1, int(now))
     members = Members(members.voters, members.learners, generation, known.format)
     body = codec.pack([_FORMAT, encode_members(members), known.generation])
-    replace_file(folder / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
+    replace_file(directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
     path.replace(path.with_name(APPLIED_PEERS_FILE))
     sync_directory(path.parent)
     _log.warning(
@@ -153,13 +153,13 @@ def begin_quorum_recovery(folder: Path, node_id: str, known: Members, last_index
     )
 
 
-def load_quorum_recovery(folder: Path, stored: Members) -> QuorumRecovery | None:
+def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | None:
     """Return the recovery in progress, or None if there is none or the stored configuration supersedes it.
 
     Raises QuorumRecoveryRejected if its file is corrupt: without it, this node would revert to members that no longer
     exist.
     """
-    path = folder / RECOVERY_FILE
+    path = directory / RECOVERY_FILE
     try:
         content = path.read_bytes()
     except FileNotFoundError:
@@ -177,13 +177,13 @@ def load_quorum_recovery(folder: Path, stored: Members) -> QuorumRecovery | None
     except (StorageError, MembersInvalid) as error:
         raise QuorumRecoveryRejected(f"{path} is corrupt; write {PEERS_FILE} again") from error
     if rescue.is_superseded_by(stored):
-        end_quorum_recovery(folder)
+        end_quorum_recovery(directory)
         return None
     return rescue
 
 
-def end_quorum_recovery(folder: Path) -> None:
+def end_quorum_recovery(directory: Path) -> None:
     """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
-    (folder / RECOVERY_FILE).unlink(missing_ok=True)
-    sync_directory(folder)
+    (directory / RECOVERY_FILE).unlink(missing_ok=True)
+    sync_directory(directory)
     _log.info("members replaced by an operator are in the log")

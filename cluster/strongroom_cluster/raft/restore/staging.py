@@ -51,36 +51,36 @@ class StagingRejected(ClusterError):
     """A state cannot be staged on this node. The message gives the reason."""
 
 
-def finish_interrupted_restore(folder: StoreDirectory) -> None:
+def finish_interrupted_restore(directory: StoreDirectory) -> None:
     """Complete a restore that a crash interrupted and delete partially staged states. Call at startup.
 
     Raises JournalCorrupt.
     """
-    staged = folder.path / STAGED_DIRECTORY
+    staged = directory.path / STAGED_DIRECTORY
     for name in (_RECEIVED, BUILT):
         shutil.rmtree(staged / name, ignore_errors=True)
     (staged / UPLOAD).unlink(missing_ok=True)
-    intent = folder.path / INTENT
+    intent = directory.path / INTENT
     if not intent.exists():
         return
     try:
         index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
         raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
-    if index in list_checkpoints(folder.path):
-        shutil.rmtree(folder.live, ignore_errors=True)
-        (folder.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-        sync_directory(folder.path)
+    if index in list_checkpoints(directory.path):
+        shutil.rmtree(directory.live, ignore_errors=True)
+        (directory.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
+        sync_directory(directory.path)
     intent.unlink()
-    sync_directory(folder.path)
+    sync_directory(directory.path)
 
 
-def require_space(folder: Path, needed_bytes: int = 0) -> None:
+def require_space(directory: Path, needed_bytes: int = 0) -> None:
     """Raise StagingRejected unless writing `needed_bytes` would leave enough space for the journal."""
-    free = shutil.disk_usage(folder).free
+    free = shutil.disk_usage(directory).free
     if free - needed_bytes < SPARE_BYTES:
         raise StagingRejected(
-            f"there is not enough space in {folder}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
+            f"there is not enough space in {directory}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
             f" and {SPARE_BYTES >> 20} MiB must stay free"
         )
 
@@ -325,10 +325,10 @@ def _notify_when_done(work: Future[None], stored: StoredCallback) -> None:
     asyncio.wrap_future(work).add_done_callback(lambda done: stored(done.exception()))
 
 
-def write_restore_metadata(folder: Path, before: Backend, index: int, term: int) -> None:
+def write_restore_metadata(directory: Path, before: Backend, index: int, term: int) -> None:
     """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
     # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
-    store = LMDBBackend(folder, is_durable=True)
+    store = LMDBBackend(directory, is_durable=True)
     try:
         applied = _APPLIED.pack(index, term)
         if store.get(APPLIED_KEY) != applied:
@@ -341,23 +341,23 @@ def write_restore_metadata(folder: Path, before: Backend, index: int, term: int)
             store.apply(changes)
     finally:
         store.close()
-    (folder / "lock.mdb").unlink(missing_ok=True)
+    (directory / "lock.mdb").unlink(missing_ok=True)
 
 
 def _list_generation_keys(backend: Backend) -> set[bytes]:
-    seek, found = backend.create_seeker(), set()
+    seek, keys = backend.create_seeker(), set()
     key = seek(GENERATION_PREFIX)
     while key is not None and key.startswith(GENERATION_PREFIX):
-        found.add(key)
+        keys.add(key)
         key = seek(key + b"\x00")
-    return found
+    return keys
 
 
-def _delete_replaced_files(folder: Path, source: Path, retired: Path, index: int) -> None:
+def _delete_replaced_files(directory: Path, source: Path, retired: Path, index: int) -> None:
     """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
     retired.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
-    for older, path in list_checkpoints(folder).items():
+    for older, path in list_checkpoints(directory).items():
         if older < index:
             shutil.rmtree(path, ignore_errors=True)
 

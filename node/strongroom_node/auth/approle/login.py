@@ -73,8 +73,8 @@ def _build_login_response(name: str, role: Role, secret: SecretID | None, reques
 
 def resolve_login_role(engine: AppRoleEngine, request: Request) -> str:
     """Return the name of the role that the request's role ID belongs to, or ""."""
-    found = engine.find_role_by_id(str(request.get("role_id", "")))
-    return "" if found is None else found[0]
+    role = engine.find_role_by_id(str(request.get("role_id", "")))
+    return "" if role is None else role[0]
 
 
 async def renew(engine: AppRoleEngine, request: Request) -> Response | None:

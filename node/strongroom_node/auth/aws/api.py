@@ -75,10 +75,10 @@ class AWSAccountClient(AWS):
             raise
         owner = root.findtext("{*}reservationSet/{*}item/{*}ownerId", "")
         item = root.find("{*}reservationSet/{*}item/{*}instancesSet/{*}item")
-        found = None if item is None or owner != account else _parse_instance(item)
-        if found is None or found.id != instance_id or found.state != "running":
+        instance = None if item is None or owner != account else _parse_instance(item)
+        if instance is None or instance.id != instance_id or instance.state != "running":
             raise PermissionDenied("failed to verify instance ID: it is not running in the account")
-        return found
+        return instance
 
     async def assume_role(self, role: str, external_id: str) -> AWSKeys:
         """Assume a role and return its temporary credentials, which are valid for an hour."""

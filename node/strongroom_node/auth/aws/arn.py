@@ -32,17 +32,17 @@ class IAMPrincipal:
 
 def parse_arn(arn: str) -> IAMPrincipal:
     """Parse the ARN of a user, role or instance profile. Raise ValueError for any other, such as an account root."""
-    found = _ARN.fullmatch(arn)
-    if found is None:
+    match = _ARN.fullmatch(arn)
+    if match is None:
         raise ValueError("not the ARN of a user, role or instance profile")
-    parts = found["rest"].split("/")
-    if found["kind"] == "assumed-role":
+    parts = match["rest"].split("/")
+    if match["kind"] == "assumed-role":
         if len(parts) != 2 or not all(parts):
             raise ValueError("not the ARN of a session")
-        return IAMPrincipal(found["partition"], found["account"], "role", parts[0], parts[1])
+        return IAMPrincipal(match["partition"], match["account"], "role", parts[0], parts[1])
     if not parts[-1]:
         raise ValueError("the ARN has no name")
-    return IAMPrincipal(found["partition"], found["account"], found["kind"], parts[-1])
+    return IAMPrincipal(match["partition"], match["account"], match["kind"], parts[-1])
 
 
 def is_wildcard(bound: str) -> bool:

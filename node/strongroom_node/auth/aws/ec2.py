@@ -44,12 +44,12 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
         raise BadRequest(f"client nonce exceeding the limit of {NONCE_CHARACTERS_MAX} characters")
     made = random_uuid() if nonce is None else nonce
     now = engine.system.now()
-    ends = now + _compute_entry_ttl(engine, role, tag.max_ttl)
+    expiry = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
         before = load_entry(tx, INSTANCES, instance.id)
         entry = admit_instance(before, document, made, role, tag)
         entry = msgspec.structs.replace(
-            entry, role=entry.role or name, created=entry.created or now, updated=now, expires=ends
+            entry, role=entry.role or name, created=entry.created or now, updated=now, expires=expiry
         )
         put_entry(tx, INSTANCES, instance.id, entry)
     await tx.commit()
@@ -141,10 +141,10 @@ async def renew(engine: AWSAuthEngine, request: Request, role: Role, known: dict
     aws = await connect_to_account(engine, known["account_id"])
     await aws.fetch_instance(known["instance_id"], known["region"], known["account_id"])
     now = engine.system.now()
-    ends = now + _compute_entry_ttl(engine, role, known["max_ttl"])
+    expiry = now + _compute_entry_ttl(engine, role, known["max_ttl"])
     with engine.view.transaction() as tx:
         entry = _require_access_entry(tx, known["instance_id"])
-        put_entry(tx, INSTANCES, known["instance_id"], msgspec.structs.replace(entry, updated=now, expires=ends))
+        put_entry(tx, INSTANCES, known["instance_id"], msgspec.structs.replace(entry, updated=now, expires=expiry))
     await tx.commit()
     return Response(login=Renewal(token=_cap_max_ttl(role.token, known["max_ttl"])))
 

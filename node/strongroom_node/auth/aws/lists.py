@@ -59,8 +59,8 @@ TIDY: Final = {kind: Records(f"config/tidy/{kind}", TidyConfig) for kind in (INS
 
 def load_entry(source: Any, kind: str, name: str) -> ListEntry | None:
     """Return an entry as a view or transaction sees it, or None."""
-    found: ListEntry | None = source.get_checked(_build_entry_key(kind, name), _decode)
-    return found
+    entry: ListEntry | None = source.get_checked(_build_entry_key(kind, name), _decode)
+    return entry
 
 
 def put_entry(tx: Transaction, kind: str, name: str, entry: ListEntry) -> None:
@@ -89,11 +89,11 @@ async def run_periodic_tidy(engine: AWSAuthEngine) -> None:
 async def _remove_expired(engine: AWSAuthEngine, kind: str, buffer_seconds: float) -> None:
     last = f"{micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
     while True:
-        ended = [due for due in engine.view.walk(f"due/{kind}/", limit=PAGE_SIZE) if due[:16] <= last]
-        if not ended:
+        expired = [due for due in engine.view.walk(f"due/{kind}/", limit=PAGE_SIZE) if due[:16] <= last]
+        if not expired:
             return
         with engine.view.transaction() as tx:
-            for due in ended:
+            for due in expired:
                 tx.delete(f"due/{kind}/{due}")
                 name = decode_base64url(due[17:]).decode()
                 entry = load_entry(tx, kind, name)  # a write in flight may have extended it

@@ -118,8 +118,8 @@ async def deny_tag(engine: AWSAuthEngine, value: str) -> None:
         raise BadRequest("failed to verify the role tag") from error
     now = engine.system.now()
     with engine.view.transaction() as tx:
-        ends = now + max(tag.max_ttl, engine.system.max_lease_ttl())
-        put_entry(tx, TAGS, value, ListEntry(created=now, expires=ends))
+        expiry = now + max(tag.max_ttl, engine.system.max_lease_ttl())
+        put_entry(tx, TAGS, value, ListEntry(created=now, expires=expiry))
     await tx.commit()
 
 

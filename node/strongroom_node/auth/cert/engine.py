@@ -39,8 +39,8 @@ class CertEngine(Engine):
 
     def load_roles(self) -> dict[str, LoadedRole]:
         """Return all roles by name."""
-        found = {name: self.get_role(name) for name in ROLES.names(self.view)}
-        return {name: role for name, role in found.items() if role is not None}
+        roles = {name: self.get_role(name) for name in ROLES.names(self.view)}
+        return {name: role for name, role in roles.items() if role is not None}
 
     def load_crls(self) -> dict[str, StoredCRL]:
         """Return all CRLs by name."""

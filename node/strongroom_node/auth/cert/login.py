@@ -88,21 +88,19 @@ def _parse_client_chain(request: Request) -> Chain:
 
 async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> RoleMatch:
     """Return the first matching role, trying only `name` if it is set. Raise BadRequest if none matches."""
-    asked = engine.get_role(name) if is_name(name) else None
-    roles = engine.load_roles() if not name else {name: asked} if asked is not None else {}
+    requested_role = engine.get_role(name) if is_name(name) else None
+    roles = engine.load_roles() if not name else {name: requested_role} if requested_role is not None else {}
     now = engine.system.now()
     for match in await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC)):
         role = match.loaded.role
         if role.ocsp_enabled and len(match.chain) > 1:
-            question = ocsp.OCSPQuery(
+            query = ocsp.OCSPQuery(
                 match.chain[0], match.chain[1], match.loaded.responders, role.ocsp_this_update_max_age
             )
-            if not await ocsp.passes_ocsp_check(
-                role, question, engine.answers, now, engine.get_config().ocsp_cache_size
-            ):
+            if not await ocsp.passes_ocsp_check(role, query, engine.answers, now, engine.get_config().ocsp_cache_size):
                 continue
-        present = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
-        is_same = present is not None and present.role == role
+        current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
+        is_same = current_role is not None and current_role.role == role
         if is_same and not _is_revoked(match.chain, engine.load_crls()):
             return match
     raise BadRequest(_NO_ROLE)
@@ -114,14 +112,14 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
     Each distinct CA bundle is verified once, however many roles share it. Each takes up to a few milliseconds.
     """
     leaf, *sent = chain
-    found: dict[str, Chain] = {}
+    chains: dict[str, Chain] = {}
     reasons = [""]
     for text, loaded in {each.role.certificate: each for each in roles.values()}.items():
         try:
-            found[text] = loaded.authorities.verify_chain(leaf, tuple(sent), now)
+            chains[text] = loaded.authorities.verify_chain(leaf, tuple(sent), now)
         except CertificateUntrusted as error:
             reasons.append(str(error))
-    if not found:
+    if not chains:
         reason = max(reasons, key=bool)
         raise BadRequest(
             f"failed to verify client's certificate: {reason}"
@@ -129,9 +127,9 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
             else "invalid certificate or no client certificate supplied"
         )
     fitting = [
-        RoleMatch(name, loaded, found[loaded.role.certificate])
+        RoleMatch(name, loaded, chains[loaded.role.certificate])
         for name, loaded in roles.items()
-        if loaded.role.certificate in found and satisfies_constraints(loaded.role, leaf)
+        if loaded.role.certificate in chains and satisfies_constraints(loaded.role, leaf)
     ]
     return sorted(fitting, key=lambda match: len(match.chain))
 

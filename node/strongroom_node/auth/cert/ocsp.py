@@ -67,85 +67,85 @@ class OCSPCache:
         is_good, until = self._known.get(asked, (None, 0.0))
         return is_good if now < until else None
 
-    def put(self, asked: CacheKey, is_good: bool, until: float, most: int) -> None:
+    def put(self, key: CacheKey, is_good: bool, until: float, most: int) -> None:
         """Cache a result, and evict the oldest entries beyond `most`."""
-        self._known[asked] = is_good, until
-        self._known.move_to_end(asked)
+        self._known[key] = is_good, until
+        self._known.move_to_end(key)
         while len(self._known) > most:
             self._known.popitem(last=False)
 
 
-async def passes_ocsp_check(role: Role, question: OCSPQuery, answers: OCSPCache, now: float, answers_max: int) -> bool:
+async def passes_ocsp_check(role: Role, query: OCSPQuery, answers: OCSPCache, now: float, answers_max: int) -> bool:
     """Return whether a certificate passes the role's OCSP check.
 
     The first definite response decides, unless the role requires all servers to agree. Without a definite result,
     `ocsp_fail_open` decides.
     """
-    asked = _build_cache_key(role, question.leaf)
-    known = answers.find(asked, now)
-    if known is not None:
-        return known
-    servers = (role.ocsp_servers_override or _read_responder_urls(question.leaf))[:SERVERS_MAX]
-    found: list[tuple[bool, float]] = []
+    cache_key = _build_cache_key(role, query.leaf)
+    cached = answers.find(cache_key, now)
+    if cached is not None:
+        return cached
+    servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
+    results: list[tuple[bool, float]] = []
     for url in servers:
-        answer = await _query_responder(url, question, now, retries=role.ocsp_max_retries)
+        answer = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
         if answer is not None:
-            found.append(answer)
+            results.append(answer)
             if not answer[0] or not role.ocsp_query_all_servers:
                 break
-    verdict = all(good for good, _ in found)
-    if not found or (verdict and role.ocsp_query_all_servers and len(found) < len(servers)):
+    verdict = all(good for good, _ in results)
+    if not results or (verdict and role.ocsp_query_all_servers and len(results) < len(servers)):
         return role.ocsp_fail_open
-    answers.put(asked, verdict, min(until for _, until in found), answers_max or CACHE_SIZE_DEFAULT)
+    answers.put(cache_key, verdict, min(until for _, until in results), answers_max or CACHE_SIZE_DEFAULT)
     return verdict
 
 
-async def _query_responder(url: str, question: OCSPQuery, now: float, *, retries: int) -> tuple[bool, float] | None:
+async def _query_responder(url: str, query: OCSPQuery, now: float, *, retries: int) -> tuple[bool, float] | None:
     """Return one server's verdict and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
-    asked = ocsp.OCSPRequestBuilder().add_certificate(question.leaf, question.issuer, hashes.SHA1()).build()  # noqa: S303
+    request = ocsp.OCSPRequestBuilder().add_certificate(query.leaf, query.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
     with suppress(TimeoutError):
         async with asyncio.timeout(SERVER_TIMEOUT_SECONDS):
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
                 with suppress(WebFailed):
-                    response = await send_request("POST", url, headers=headers, body=asked.public_bytes(Encoding.DER))
+                    response = await send_request("POST", url, headers=headers, body=request.public_bytes(Encoding.DER))
                     if response.status < 500:
                         return (
-                            parse_ocsp_response(response.body, asked, question, now) if response.status == 200 else None
+                            parse_ocsp_response(response.body, request, query, now) if response.status == 200 else None
                         )
     return None
 
 
 def parse_ocsp_response(
-    body: bytes, asked: ocsp.OCSPRequest, question: OCSPQuery, now: float
+    body: bytes, request: ocsp.OCSPRequest, query: OCSPQuery, now: float
 ) -> tuple[bool, float] | None:
     """Return whether the certificate is good and when that result expires, or None for an invalid response."""
     try:
         response = ocsp.load_der_ocsp_response(body)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL or not _is_authentic(
-            response, question, datetime.fromtimestamp(now, UTC)
+            response, query, datetime.fromtimestamp(now, UTC)
         ):
             return None
-        return _extract_status(response.responses, asked, now, question.max_age)
+        return _extract_status(response.responses, request, now, query.max_age)
     except UNREADABLE:
         return None
 
 
 def _extract_status(
-    responses: Iterable[ocsp.OCSPSingleResponse], asked: ocsp.OCSPRequest, now: float, max_age: float
+    responses: Iterable[ocsp.OCSPSingleResponse], request: ocsp.OCSPRequest, now: float, max_age: float
 ) -> tuple[bool, float] | None:
     at = datetime.fromtimestamp(now, UTC)
     for each in responses:
         named = (each.serial_number, each.issuer_key_hash, each.issuer_name_hash)
-        if named != (asked.serial_number, asked.issuer_key_hash, asked.issuer_name_hash):
+        if named != (request.serial_number, request.issuer_key_hash, request.issuer_name_hash):
             continue
-        ends = each.next_update_utc
-        if each.this_update_utc > at + _SKEW or (ends is not None and ends < at - _SKEW):
+        next_update = each.next_update_utc
+        if each.this_update_utc > at + _SKEW or (next_update is not None and next_update < at - _SKEW):
             return None
         is_good = _STATUSES.get(each.certificate_status)
-        until = now if ends is None else min(ends.timestamp(), now + CACHE_TTL_SECONDS_MAX)
+        until = now if next_update is None else min(next_update.timestamp(), now + CACHE_TTL_SECONDS_MAX)
         if max_age and is_good:  # an old response still proves a revocation
             until = min(until, too_old := each.this_update_utc.timestamp() + max_age)
             if too_old < now:
@@ -154,9 +154,9 @@ def _extract_status(
     return None
 
 
-def _is_authentic(response: ocsp.OCSPResponse, question: OCSPQuery, now: datetime) -> bool:
+def _is_authentic(response: ocsp.OCSPResponse, query: OCSPQuery, now: datetime) -> bool:
     """Return whether the issuer, a responder trusted by the role, or a delegate of either signed the response."""
-    trusted = [question.issuer, *question.responders]
+    trusted = [query.issuer, *query.responders]
     delegates = [each for each in response.certificates[:_DELEGATES_MAX] if _is_delegate(each, trusted, now)]
     return any(_has_signed(each, response) for each in (*trusted, *delegates))
 

@@ -31,12 +31,12 @@ _log = structlog.get_logger("cert")
 
 async def read(engine: CertEngine, request: Request) -> Response | None:
     """Return the serial numbers in a CRL."""
-    found = CRLS.find(engine, request)
-    if found is None:
+    crl = CRLS.find(engine, request)
+    if crl is None:
         raise BadRequest(f"no such CRL {CRLS.key(request)[:64]}")
-    data: dict[str, Any] = {"serials": {str(int.from_bytes(serial)): {} for serial in sorted(found.serials)}}
-    if found.url:
-        data["cdp"] = {"url": found.url, "valid_until": format_micros(micros(found.next_update))}
+    data: dict[str, Any] = {"serials": {str(int.from_bytes(serial)): {} for serial in sorted(crl.serials)}}
+    if crl.url:
+        data["cdp"] = {"url": crl.url, "valid_until": format_micros(micros(crl.next_update))}
     return Response(data=data)
 
 
@@ -45,9 +45,9 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
-    found = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
-    await CRLS.change(engine, request, lambda _before, _request: found)
-    return build_empty_response(_UNVERIFIED) if found.url and found.is_unverified else None
+    crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
+    await CRLS.change(engine, request, lambda _before, _request: crl)
+    return build_empty_response(_UNVERIFIED) if crl.url and crl.is_unverified else None
 
 
 async def refresh_crls(engine: CertEngine) -> None:
@@ -57,41 +57,41 @@ async def refresh_crls(engine: CertEngine) -> None:
         if not before.url or now < engine.lists_due.get(name, 0.0):
             continue
         try:
-            found = await _fetch(engine, before.url)
-            _require_newer(found, before)
+            crl = await _fetch(engine, before.url)
+            _require_newer(crl, before)
         except BadRequest as error:
             _log.warning("revocation list not fetched", mount=engine.mount.path, list=name, reason=error.messages[0])
             continue
-        if found != before:
+        if crl != before:
             with engine.view.transaction() as tx:
                 if CRLS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
-                    CRLS.put(tx, name, before, found)
+                    CRLS.put(tx, name, before, crl)
             await tx.commit()
-        engine.lists_due[name] = min(max(found.next_update, now), now + REFRESH_SECONDS_MAX)
+        engine.lists_due[name] = min(max(crl.next_update, now), now + REFRESH_SECONDS_MAX)
 
 
-def _require_newer(found: StoredCRL, before: StoredCRL) -> None:
+def _require_newer(crl: StoredCRL, before: StoredCRL) -> None:
     """Raise BadRequest if a fetched CRL has a different issuer than the stored one, or is older.
 
     A man in the middle could undo revocations with an older CRL, or with one from an issuer whose signature cannot be
     checked. A verified CRL always replaces an unverified one; otherwise a forged CRL could block all updates.
     """
-    if before.is_unverified and not found.is_unverified:
+    if before.is_unverified and not crl.is_unverified:
         return
-    if before.issuer != found.issuer and before.issuer_text != found.issuer_text:
+    if before.issuer != crl.issuer and before.issuer_text != crl.issuer_text:
         raise BadRequest("the CRL has a different issuer than the stored one")
-    if found.made_at < before.made_at:
+    if crl.made_at < before.made_at:
         raise BadRequest("the CRL is older than the stored one")
 
 
 async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
     try:
-        answer = await send_request("GET", url, bytes_max=CRL_BYTES_MAX)
+        response = await send_request("GET", url, bytes_max=CRL_BYTES_MAX)
     except WebFailed as error:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
-    if answer.status != 200:
-        raise BadRequest(f"failed to fetch CRL: the server returned status {answer.status}")
-    return await _load_x509_crl(engine, answer.body, url)
+    if response.status != 200:
+        raise BadRequest(f"failed to fetch CRL: the server returned status {response.status}")
+    return await _load_x509_crl(engine, response.body, url)
 
 
 async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
@@ -108,33 +108,33 @@ def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> Sto
     if len(data) > CRL_BYTES_MAX:
         raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")
     try:
-        found = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
-        issuer_text = normalize_name(found.issuer)
+        crl = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
+        issuer_text = normalize_name(crl.issuer)
         named = [each for each in authorities if normalize_name(each.subject) == issuer_text]
-        if named and not any(found.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
+        if named and not any(crl.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
             raise BadRequest("the CRL is not signed by its issuer")
-        _require_complete(found)
-        ends = found.next_update_utc
-        serials = frozenset(encode_serial(each.serial_number) for each in found)
+        _require_complete(crl)
+        next_update = crl.next_update_utc
+        serials = frozenset(encode_serial(each.serial_number) for each in crl)
         return StoredCRL(
-            issuer=found.issuer.public_bytes(),
+            issuer=crl.issuer.public_bytes(),
             serials=serials,
             url=url,
-            next_update=0.0 if ends is None else ends.timestamp(),
+            next_update=0.0 if next_update is None else next_update.timestamp(),
             issuer_text=issuer_text,
-            made_at=found.last_update_utc.timestamp(),
+            made_at=crl.last_update_utc.timestamp(),
             is_unverified=not named,
         )
     except UNREADABLE as error:
         raise BadRequest(f"failed to parse CRL: {str(error)[:200]}") from None
 
 
-def _require_complete(found: x509.CertificateRevocationList) -> None:
+def _require_complete(crl: x509.CertificateRevocationList) -> None:
     """Raise BadRequest for a CRL that may not list all revoked certificates of its issuer.
 
     Used in place of a complete CRL, it would let revoked certificates log in (RFC 5280, 5.2 and 5.3).
     """
-    for extension in found.extensions:
+    for extension in crl.extensions:
         match extension.value:
             case x509.DeltaCRLIndicator():
                 raise BadRequest("delta CRLs are not supported: provide the complete CRL")
@@ -143,7 +143,7 @@ def _require_complete(found: x509.CertificateRevocationList) -> None:
                     raise BadRequest("this CRL is indirect or covers only some reasons: provide the complete CRL")
             case _:
                 _reject_unknown_critical(extension, _CRL_EXTENSIONS)
-    for entry in found:
+    for entry in crl:
         for extension in entry.extensions:
             _reject_unknown_critical(extension, _ENTRY_EXTENSIONS)
 

@@ -89,32 +89,32 @@ async def _fetch_page(base_url: str, path: str, token: str, kind: type[T]) -> tu
     if token:
         headers["Authorization"] = f"Bearer {token}"
     try:
-        answer = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
+        response = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebFailed as error:
         raise UpstreamFailed(f"GitHub is unreachable: {error}") from error
-    _check_status(answer)
+    _check_status(response)
     try:
-        return msgspec.json.decode(answer.body, type=kind), 'rel="next"' in answer.headers.get("link", "")
+        return msgspec.json.decode(response.body, type=kind), 'rel="next"' in response.headers.get("link", "")
     except (msgspec.DecodeError, RecursionError):
         raise UpstreamFailed("GitHub returned an unexpected response") from None
 
 
-def _check_status(answer: web.WebResponse) -> None:
+def _check_status(response: web.WebResponse) -> None:
     """Raise an error for any status but 200. GitHub also uses 403 for rate limits."""
-    if answer.status == 200:
+    if response.status == 200:
         return
-    if answer.status == 401:
+    if response.status == 401:
         raise PermissionDenied("GitHub rejected the token as invalid")
-    if _is_rate_limited(answer):
+    if _is_rate_limited(response):
         raise Unavailable("GitHub's rate limit is exceeded; retry later")
-    if answer.status == 403:
+    if response.status == 403:
         raise PermissionDenied(
             "GitHub denied access: the token needs the scope read:org and the organization's approval"
         )
-    raise UpstreamFailed(f"GitHub returned status {answer.status}")
+    raise UpstreamFailed(f"GitHub returned status {response.status}")
 
 
-def _is_rate_limited(answer: web.WebResponse) -> bool:
+def _is_rate_limited(response: web.WebResponse) -> bool:
     """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
-    told = answer.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in answer.headers
-    return answer.status == 429 or (answer.status == 403 and (told or b"rate limit" in answer.body.lower()))
+    told = response.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in response.headers
+    return response.status == 429 or (response.status == 403 and (told or b"rate limit" in response.body.lower()))

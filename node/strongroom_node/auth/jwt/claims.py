@@ -45,8 +45,8 @@ def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: f
 
 def read_audiences(claims: Claims) -> list[str]:
     """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
-    found = claims.get("aud", [])
-    listed = [found] if isinstance(found, str) else found
+    audiences = claims.get("aud", [])
+    listed = [audiences] if isinstance(audiences, str) else audiences
     if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
         raise _build_validation_error("invalid audience (aud) claim")
     return listed
@@ -76,10 +76,10 @@ def check_auth_age(claims: Claims, role: Role, now: float) -> None:
 
 def _read_time_claim(claims: Claims, name: str) -> float:
     """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
-    found = claims.get(name, 0)
-    if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found < 1 << 53:
+    value = claims.get(name, 0)
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
         raise _build_validation_error(f"invalid {name} claim")
-    return float(found)
+    return float(value)
 
 
 def _resolve_leeway(configured: float, default: float) -> float:
@@ -95,15 +95,15 @@ def find_claim(claims: Claims, name: str) -> Any:
     """Return a claim by name, or by JSON pointer (RFC 6901) if the name starts with a slash. Return None if absent."""
     if not name.startswith("/"):
         return claims.get(name)
-    found: Any = claims
+    value: Any = claims
     for key in _split_pointer(name):
-        if isinstance(found, Mapping):
-            found = found.get(key)
-        elif isinstance(found, list) and re.fullmatch(r"\d{1,6}", key, re.ASCII) and int(key) < len(found):
-            found = found[int(key)]
+        if isinstance(value, Mapping):
+            value = value.get(key)
+        elif isinstance(value, list) and re.fullmatch(r"\d{1,6}", key, re.ASCII) and int(key) < len(value):
+            value = value[int(key)]
         else:
             return None
-    return found
+    return value
 
 
 def with_claim(claims: Claims, name: str, value: Any) -> Claims:
@@ -127,10 +127,10 @@ def _split_pointer(pointer: str) -> list[str]:
 def check_bound_claims(claims: Claims, role: Role) -> None:
     """Raise BadRequest unless each bound claim has an allowed value. For a list claim, one match is enough."""
     for name, bound in role.bound_claims.items():
-        found = find_claim(claims, name)
-        if found is None:
+        claim = find_claim(claims, name)
+        if claim is None:
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
-        wanted, given = _wrap_in_list(bound), _wrap_in_list(found)
+        wanted, given = _wrap_in_list(bound), _wrap_in_list(claim)
         if role.bound_claims_type == "glob":
             matches = any(isinstance(value, str) and matches_any(value, wanted) for value in given)
         else:
@@ -185,12 +185,12 @@ _SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
 
 
 def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
-    found = find_claim(claims, name)
-    if found is None:
+    claim = find_claim(claims, name)
+    if claim is None:
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
-    if isinstance(found, str) and provider in _SEPARATORS:
-        found = found.split(_SEPARATORS[provider])
-    listed = _wrap_in_list(found)
+    if isinstance(claim, str) and provider in _SEPARATORS:
+        claim = claim.split(_SEPARATORS[provider])
+    listed = _wrap_in_list(claim)
     for value in listed:
         if not isinstance(value, str):
             raise BadRequest(f"a value in groups claim could not be parsed as string: {type(value).__name__}")

@@ -98,9 +98,9 @@ async def _verify_with_keys(
 ) -> dict[str, Any] | None:
     """Return a token's claims if one of the keys verifies its signature, else None."""
     for at in range(0, len(keys), _KEYS_PER_YIELD):
-        found = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
-        if found is not None:
-            return found
+        claims = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
+        if claims is not None:
+            return claims
         await asyncio.sleep(0)
     return None
 

@@ -22,11 +22,11 @@ async def login(engine: JWTEngine, request: Request) -> Response | None:
         raise BadRequest("missing token")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    found = await issuer.verify_token(token)
+    verified_claims = await issuer.verify_token(token)
     expected = ExpectedClaims(issuer.config.bound_issuer, role.bound_subject, role.bound_audiences)
-    claims.validate_claims(found, expected, role, engine.system.now())
+    claims.validate_claims(verified_claims, expected, role, engine.system.now())
     access_token = request.get("distributed_claim_access_token", "").strip()
-    extended = await issuer.extend_claims(found, role, access_token, is_callers_token=True)
+    extended = await issuer.extend_claims(verified_claims, role, access_token, is_callers_token=True)
     engine.require_unchanged(issuer, name, role)
     return Response(login=claims.build_login(extended, name, role, issuer.config.provider))
 

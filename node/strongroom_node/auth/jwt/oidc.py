@@ -50,7 +50,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     begun = state.create_state(
         config.state_key, name, redirect_uri, str(request.get("client_nonce", "")), engine.system.now()
     )
-    asked = {
+    parameters = {
         "client_id": config.oidc_client_id,
         "code_challenge": encode_base64url(sha256(_derive_pkce_verifier(issuer, begun).encode()).digest()),
         "code_challenge_method": "S256",
@@ -61,11 +61,11 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         "state": state.encode_state(config.state_key, begun),
     }
     if role.max_age:
-        asked["max_age"] = str(int(role.max_age))
+        parameters["max_age"] = str(int(role.max_age))
     if config.oidc_response_mode == "form_post":
-        asked["response_mode"] = "form_post"
+        parameters["response_mode"] = "form_post"
     joint = "&" if "?" in metadata.authorization_endpoint else "?"
-    return Response(data={"auth_url": f"{metadata.authorization_endpoint}{joint}{urlencode(asked)}"})
+    return Response(data={"auth_url": f"{metadata.authorization_endpoint}{joint}{urlencode(parameters)}"})
 
 
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
@@ -77,12 +77,12 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
         raise BadRequest("invalid client_nonce")
     async with issuer.exchanges:
-        found, access_token = await _redeem_code(engine, issuer, begun, role, str(request.get("code", "")))
-    found = await issuer.extend_claims(found, role, access_token, is_callers_token=False)
+        id_claims, access_token = await _redeem_code(engine, issuer, begun, role, str(request.get("code", "")))
+    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_callers_token=False)
     engine.require_unchanged(issuer, begun.role, role)
     if role.verbose_oidc_logging:
-        _log.debug("claims of an oidc login", role=begun.role, names=sorted(found))
-    login = claims.build_login(found, begun.role, role, issuer.config.provider)
+        _log.debug("claims of an oidc login", role=begun.role, names=sorted(id_claims))
+    login = claims.build_login(id_claims, begun.role, role, issuer.config.provider)
     with engine.view.transaction() as tx:
         if not state.mark_completed(tx, begun):
             raise BadRequest(EXPIRED)
@@ -141,21 +141,23 @@ async def _redeem_code(
         return await _verify_id_token(engine, issuer, begun, role, early.decode()), ""
     metadata = await issuer.metadata.get()
     try:
-        answer = await issuer.provider.exchange_code(
+        response = await issuer.provider.exchange_code(
             metadata, code, begun.redirect_uri, _derive_pkce_verifier(issuer, begun)
         )
     except WebFailed as error:
         raise BadRequest(f"{FAILED} Error exchanging oidc code: {error}") from error
-    found = await _verify_id_token(engine, issuer, begun, role, str(answer.get("id_token", "")))
-    access_token = str(answer.get("access_token") or "")
+    id_claims = await _verify_id_token(engine, issuer, begun, role, str(response.get("id_token", "")))
+    access_token = str(response.get("access_token") or "")
     if not metadata.userinfo_endpoint or not access_token:
-        return found, access_token
+        return id_claims, access_token
     try:
         more = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebFailed as error:
         _log.warning("the provider tells nothing more of the user", mount=engine.mount.path, reason=str(error))
-        return found, access_token
-    return ({**found, **more} if more.get("sub") == found.get("sub") else found), access_token  # section 5.3.2
+        return id_claims, access_token
+    return (
+        {**id_claims, **more} if more.get("sub") == id_claims.get("sub") else id_claims
+    ), access_token  # section 5.3.2
 
 
 async def _verify_id_token(
@@ -164,18 +166,18 @@ async def _verify_id_token(
     """Return the claims of an ID token issued for this login (section 3.1.3.7). Raise BadRequest if it is invalid."""
     if not token:
         raise BadRequest(f"{UNVERIFIED} No id_token found in response.")
-    found = await issuer.verify_token(token, ("RS256",))
+    id_claims = await issuer.verify_token(token, ("RS256",))
     client, now = issuer.config.oidc_client_id, engine.system.now()
     metadata = await issuer.metadata.get()
-    claims.validate_claims(found, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
-    if role.bound_audiences and not set(role.bound_audiences) & set(claims.read_audiences(found)):
+    claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
+    if role.bound_audiences and not set(role.bound_audiences) & set(claims.read_audiences(id_claims)):
         raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
-    if found.get("azp", client) != client:
+    if id_claims.get("azp", client) != client:
         raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")
-    if not hmac.compare_digest(str(found.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
+    if not hmac.compare_digest(str(id_claims.pop("nonce", "")).encode(), _derive_nonce(issuer, begun).encode()):
         raise BadRequest(f"{UNVERIFIED} Invalid ID token nonce.")
-    claims.check_auth_age(found, role, now)
-    return found
+    claims.check_auth_age(id_claims, role, now)
+    return id_claims
 
 
 def _derive_nonce(issuer: TokenIssuer, begun: OAuthState) -> str:

@@ -48,9 +48,9 @@ class ProviderClient:
 
     async def fetch_discovery_document(self) -> DiscoveryDocument:
         """Fetch the discovery document, and check that its issuer is the configured one."""
-        found = await self._fetch_json("GET", self._document)
+        document = await self._fetch_json("GET", self._document)
         try:
-            metadata = msgspec.convert(found, DiscoveryDocument)
+            metadata = msgspec.convert(document, DiscoveryDocument)
         except msgspec.ValidationError:
             raise WebFailed("the response is not a discovery document") from None
         if metadata.issuer.rstrip("/") != self._config.oidc_discovery_url.rstrip("/"):
@@ -86,13 +86,15 @@ class ProviderClient:
             headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
         else:
             form |= {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
-        found = await self._fetch_json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
-        return found if isinstance(found, dict) else {}
+        document = await self._fetch_json("POST", metadata.token_endpoint, headers, urlencode(form).encode())
+        return document if isinstance(document, dict) else {}
 
     async def fetch_userinfo(self, metadata: DiscoveryDocument, access_token: str) -> dict[str, Any]:
         """Fetch the user's claims from the UserInfo endpoint."""
-        found = await self._fetch_json("GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"})
-        return found if isinstance(found, dict) else {}
+        document = await self._fetch_json(
+            "GET", metadata.userinfo_endpoint, {"Authorization": f"Bearer {access_token}"}
+        )
+        return document if isinstance(document, dict) else {}
 
     async def _fetch_json(
         self, method: str, url: str, headers: dict[str, str] | None = None, body: bytes | None = None

@@ -40,17 +40,17 @@ class ProviderCache(Generic[T]):
         The refresh is skipped if one was attempted within PAUSE_SECONDS. Raises UpstreamFailed if there is no response,
         or only one older than KEPT_SECONDS.
         """
-        known = self._get_usable_response()
-        lacks = known is None or not is_enough(known)
+        cached = self._get_usable_response()
+        lacks = cached is None or not is_enough(cached)
         is_old = self._now() - self._known_at >= CACHE_TTL_SECONDS
         if lacks or (is_old and not self._asking.locked()):
             async with self._asking:  # waiters reuse the first caller's result
                 if abs(self._now() - self._asked_at) >= REFRESH_INTERVAL_SECONDS_MIN:
                     await self._refresh()
-        known = self._get_usable_response()
-        if known is None:
+        cached = self._get_usable_response()
+        if cached is None:
             raise UpstreamFailed(f"the request to the provider failed: {self._failure}")
-        return known
+        return cached
 
     def _get_usable_response(self) -> T | None:
         """Return the latest response, or None if it is too old to use."""

@@ -38,16 +38,16 @@ class KubernetesClient:
 
         Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
         """
-        answer = await self.send(method, path, body)
+        response = await self.send(method, path, body)
         is_caller = self.bearer_source == _CALLER
-        if answer.status == 401:
+        if response.status == 401:
             raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {self.bearer_source}")
-        if answer.status == 403:
+        if response.status == 403:
             message = f"the Kubernetes API denies {permission} to {self.bearer_source}"
             raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
-        if answer.status not in {200, 201}:
-            raise UpstreamFailed(f"the Kubernetes API returned status {answer.status}")
-        return answer.body
+        if response.status not in {200, 201}:
+            raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
+        return response.body
 
     async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
         """Send a request and return the response, whatever its status. Raise UpstreamFailed if there is none."""
@@ -151,14 +151,14 @@ async def has_account(cluster: KubernetesClient, namespace: str, name: str, uid:
 
     The caller must have validated the names.
     """
-    answer = await cluster.send("GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
-    if answer.status in {401, 403}:
+    response = await cluster.send("GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
+    if response.status in {401, 403}:
         return None
-    if answer.status == 404:
+    if response.status == 404:
         return False
-    if answer.status != 200:
-        raise UpstreamFailed(f"the Kubernetes API returned status {answer.status}")
-    return _decode_response(answer.body, _Resource).metadata.uid == uid
+    if response.status != 200:
+        raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
+    return _decode_response(response.body, _Resource).metadata.uid == uid
 
 
 def _decode_response(body: bytes, kind: type[T]) -> T:

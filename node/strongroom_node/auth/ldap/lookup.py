@@ -168,21 +168,21 @@ async def _find_user(connection: Connection, settings: Settings, username: str) 
 async def _find_unique_entry(connection: Connection, settings: Settings, attribute: str, value: str) -> Entry | None:
     """Return the entry that `userfilter` matches for an attribute value, or None unless there is exactly one."""
     values = {"UserAttr": attribute, "Username": value}
-    found = await _search_users(connection, settings, filters.fill(settings.userfilter, values))
-    return found[0] if len(found) == 1 else None
+    entries = await _search_users(connection, settings, filters.fill(settings.userfilter, values))
+    return entries[0] if len(entries) == 1 else None
 
 
-async def _search_users(connection: Connection, settings: Settings, wanted: str) -> list[Entry]:
+async def _search_users(connection: Connection, settings: Settings, search_filter: str) -> list[Entry]:
     """Search for users, returning at most two entries."""
-    asked = Search(
+    search = Search(
         base=settings.userdn,
-        filter=filters.encode(wanted),
+        filter=filters.encode(search_filter),
         attributes=[settings.userattr],
         aliases=ALIASES[settings.dereference_aliases],
         entries_max=2,
     )
     try:
-        return await connection.search(asked)
+        return await connection.search(search)
     except DirectoryErrorResult as error:
         if error.code == _TOO_MANY:
             return [Entry("", {}), Entry("", {})]
@@ -191,14 +191,14 @@ async def _search_users(connection: Connection, settings: Settings, wanted: str)
 
 
 async def _resolve_alias_names(
-    connection: Connection, settings: Settings, found: Entry, username: str
+    connection: Connection, settings: Settings, entry: Entry, username: str
 ) -> tuple[str, tuple[str, ...]]:
     """Return the user's unique alias name and possible former alias names. Raise BadRequest if it is ambiguous.
 
     `userattr` is unique if users are searched by it. Otherwise two users may share a value, because `cn` is unique only
     among siblings, and the distinguished name is used instead.
     """
-    names = found.texts(settings.userattr)
+    names = entry.texts(settings.userattr)
     kept = _restore_accents(settings, names, username)
     if settings.username_as_alias:
         return lower_case(kept), (*list_legacy_spellings(kept), *list_legacy_spellings(username))
@@ -223,7 +223,7 @@ async def _resolve_alias_names(
         else await _search_users(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
     )
     is_only_one = len(same) == 1  # no result is inconclusive: there may be hidden duplicates
-    return (names[0], (found.dn,)) if is_only_one else (found.dn, (names[0],))
+    return (names[0], (entry.dn,)) if is_only_one else (entry.dn, (names[0],))
 
 
 def _restore_accents(settings: Settings, names: list[str], username: str) -> str:
@@ -296,12 +296,12 @@ def extract_common_name(dn: str, *, capitals_only: bool = False) -> str:
     names: list[str] = []
     at = 0
     while at < len(dn):
-        found = _RDN.match(dn, at)
-        if found is None:
+        match = _RDN.match(dn, at)
+        if match is None:
             return dn
-        if found[1] == "CN" or (not capitals_only and found[1].lower() == "cn"):
-            names.append(found[2])
-        at = found.end()
+        if match[1] == "CN" or (not capitals_only and match[1].lower() == "cn"):
+            names.append(match[2])
+        at = match.end()
     if not names:
         return dn
     raw = _ESCAPED.sub(lambda pair: bytes.fromhex(pair[1].decode()) if pair[1] else pair[2], names[0].encode())

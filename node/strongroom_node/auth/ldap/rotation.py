@@ -40,32 +40,32 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
     account = config.settings.binddn
     if not account or not config.settings.bindpass:
         raise BadRequest("auth is not using authenticated search, no root to rotate")
-    made = random_base62(PASSWORD_CHARACTERS)
+    new_password = random_base62(PASSWORD_CHARACTERS)
     if config.password_policy:
-        made = engine.system.generate_password(config.password_policy)
+        new_password = engine.system.generate_password(config.password_policy)
 
     async def change(connection: Connection) -> None:
         await connection.bind(account, present)
         await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
         if config.schema == "ad":  # Active Directory lacks RFC 3062 (MS-ADTS, section 3.1.1.3.1.5.1)
-            await connection.replace(account, "unicodePwd", f'"{made}"'.encode("utf-16-le"))
+            await connection.replace(account, "unicodePwd", f'"{new_password}"'.encode("utf-16-le"))
         else:
-            await connection.set_password(account, made)
+            await connection.set_password(account, new_password)
 
     try:
         present = await directory.run(lambda connection: bind_search_account(connection, config))
-        await _store_passwords(engine, config.settings.bindpass, present, made)
+        await _store_passwords(engine, config.settings.bindpass, present, new_password)
         try:
             await directory.run(change, is_change=True)
         except DirectoryErrorResult:
             await _store_passwords(engine, present, present, "")
             raise
-        await directory.run(lambda connection: connection.bind(account, made))
+        await directory.run(lambda connection: connection.bind(account, new_password))
     except DirectoryFailed as error:
         raise BadRequest(
             f"the rotation failed; if the password may have changed, both passwords are stored: {error}"
         ) from None
-    await _store_passwords(engine, present, made, "")
+    await _store_passwords(engine, present, new_password, "")
 
 
 async def _store_passwords(engine: LDAPEngine, before: str, bindpass: str, next_bindpass: str) -> None:

@@ -39,14 +39,14 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, _address: object) -> None:
         try:
-            answer = self._request.CreateReply(packet=data)
-            is_signed = self._request.VerifyReply(answer, data, enforce_ma=True)
-            if not is_signed and self._request.VerifyReply(answer, data):
+            reply = self._request.CreateReply(packet=data)
+            is_signed = self._request.VerifyReply(reply, data, enforce_ma=True)
+            if not is_signed and self._request.VerifyReply(reply, data):
                 self.refusal = "its response has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
         if is_signed and not self.is_accepted.done():
-            self.is_accepted.set_result(answer.code == AccessAccept)
+            self.is_accepted.set_result(reply.code == AccessAccept)
 
     def error_received(self, exc: Exception) -> None:
         self.refusal = str(exc)
@@ -60,13 +60,13 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
     name, secret = username.encode("utf-8", "replace"), password.encode("utf-8", "replace")
     if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:
         return False
-    question = _build_access_request(config, name, secret)
-    answers = _ResponseProtocol(question)
+    request = _build_access_request(config, name, secret)
+    answers = _ResponseProtocol(request)
     async with asyncio.timeout(config.dial_timeout or None):
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
             lambda: answers, remote_addr=(config.host, config.port)
         )
-    datagram = question.RequestPacket()
+    datagram = request.RequestPacket()
     try:
         async with asyncio.timeout(config.read_timeout or None):
             while True:
@@ -81,10 +81,10 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
 
 
 def _build_access_request(config: Config, username: bytes, password: bytes) -> AuthPacket:
-    made = AuthPacket(secret=config.secret.encode())
-    made.add_message_authenticator()
-    made[_USER_NAME] = [username]
-    made[_USER_PASSWORD] = [made.PwCrypt(password)]
-    made[_NAS_PORT] = [config.nas_port.to_bytes(4)]
-    made[_NAS_IDENTIFIER] = [(config.nas_identifier or NAS_IDENTIFIER).encode()]
-    return made
+    packet = AuthPacket(secret=config.secret.encode())
+    packet.add_message_authenticator()
+    packet[_USER_NAME] = [username]
+    packet[_USER_PASSWORD] = [packet.PwCrypt(password)]
+    packet[_NAS_PORT] = [config.nas_port.to_bytes(4)]
+    packet[_NAS_IDENTIFIER] = [(config.nas_identifier or NAS_IDENTIFIER).encode()]
+    return packet

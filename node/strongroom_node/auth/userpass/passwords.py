@@ -30,16 +30,16 @@ def validate_password(password: str) -> None:
 
 def validate_hash(text: str) -> bytes:
     """Validate and return a precomputed bcrypt hash. Raise PasswordInvalid if it is invalid."""
-    found = _HASH.fullmatch(text)
-    if found is None:
+    match = _HASH.fullmatch(text)
+    if match is None:
         raise PasswordInvalid("password_hash must be a valid bcrypt hash")
-    if not 4 <= int(found[1]) <= COST_MAX:
+    if not 4 <= int(match[1]) <= COST_MAX:
         raise PasswordInvalid(f"the cost of password_hash must be between 4 and {COST_MAX}")
     return text.encode()
 
 
-def _parse_cost(known: bytes) -> int:
-    return int(known[4:6])
+def _parse_cost(password_hash: bytes) -> int:
+    return int(password_hash[4:6])
 
 
 def hash_password(password: str) -> bytes:
@@ -47,19 +47,19 @@ def hash_password(password: str) -> bytes:
     return bcrypt.hashpw(password.encode("utf-8", "surrogatepass"), bcrypt.gensalt(COST))
 
 
-def has_default_cost(known: bytes) -> bool:
+def has_default_cost(password_hash: bytes) -> bool:
     """Return whether a hash has the default cost. An imported hash may not, which changes its login timing."""
-    return _parse_cost(known) == COST
+    return _parse_cost(password_hash) == COST
 
 
-def is_password_correct(password: str, known: bytes | None) -> bool:
+def is_password_correct(password: str, password_hash: bytes | None) -> bool:
     """Return whether the password matches the hash. Take equally long without a hash or for an overlong password.
 
     Each cost step doubles the time. A cheaper hash is therefore padded with one dummy check at each cost from its own
     up to the default, which adds up to the time of a default hash.
     """
-    given = password.encode("utf-8", "surrogatepass")
-    matches = bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], known or DUMMY_HASH)
-    for cost in range(_parse_cost(known or DUMMY_HASH), COST):
-        bcrypt.checkpw(given[:PASSWORD_BYTES_MAX], b"$2b$%02d$" % cost + b"." * 53)
-    return matches and known is not None and len(given) <= PASSWORD_BYTES_MAX
+    encoded = password.encode("utf-8", "surrogatepass")
+    matches = bcrypt.checkpw(encoded[:PASSWORD_BYTES_MAX], password_hash or DUMMY_HASH)
+    for cost in range(_parse_cost(password_hash or DUMMY_HASH), COST):
+        bcrypt.checkpw(encoded[:PASSWORD_BYTES_MAX], b"$2b$%02d$" % cost + b"." * 53)
+    return matches and password_hash is not None and len(encoded) <= PASSWORD_BYTES_MAX

@@ -67,9 +67,9 @@ class _Handler(BaseHTTPRequestHandler):
         self._handle_callback(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
 
     def _handle_callback(self, text: str) -> None:
-        found = {name: values[0] for name, values in parse_qs(text).items()}
-        given, expected = found.get("state", ""), self.server.state
-        is_ours = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(given.encode(), expected.encode())
+        parameters = {name: values[0] for name, values in parse_qs(text).items()}
+        received, expected = parameters.get("state", ""), self.server.state
+        is_ours = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(received.encode(), expected.encode())
         page = _PAGE.format(
             text="Return to your terminal to finish the login." if is_ours else "No login is waiting for this callback."
         )
@@ -82,7 +82,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(page.encode())
         if is_ours:
             with suppress(Full):  # the browser reloaded the page
-                self.server.answers.put_nowait({**found, "method": self.command})
+                self.server.answers.put_nowait({**parameters, "method": self.command})
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  -- the base class's name
         """Suppress request logging, because the URL contains the authorization code."""
@@ -107,16 +107,16 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
         is_shown = values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
         how = "Launching browser to:" if is_shown else "Open this address in a browser:"
         credentials.note(_INVITATION.format(how=how, url=url))
-        answer = listener.wait()
-    return _complete_login(client, f"{path}/callback", answer, nonce)
+        parameters = listener.wait()
+    return _complete_login(client, f"{path}/callback", parameters, nonce)
 
 
-def _complete_login(client: SyncClient, path: str, answer: dict[str, str], nonce: str) -> ResponseEnvelope | None:
-    if "error" in answer:
-        raise LoginFailed(f"the provider rejected the login: {answer['error'][:100]!r}")
-    query = {"state": answer["state"], "code": answer.get("code", ""), "client_nonce": nonce}
-    if answer["method"] == "POST":
-        client.call("POST", path, {**query, "id_token": answer.get("id_token", "")}, is_wrapped=False)
+def _complete_login(client: SyncClient, path: str, parameters: dict[str, str], nonce: str) -> ResponseEnvelope | None:
+    if "error" in parameters:
+        raise LoginFailed(f"the provider rejected the login: {parameters['error'][:100]!r}")
+    query = {"state": parameters["state"], "code": parameters.get("code", ""), "client_nonce": nonce}
+    if parameters["method"] == "POST":
+        client.call("POST", path, {**query, "id_token": parameters.get("id_token", "")}, is_wrapped=False)
     return client.call("GET", path, query=query).envelope()
 
 

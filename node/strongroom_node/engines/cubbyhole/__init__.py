@@ -37,23 +37,23 @@ async def read(engine: CubbyholeEngine, request: Request) -> Response | None:
 async def write(engine: CubbyholeEngine, request: Request) -> None:
     """Store an object, replacing any existing one."""
     path = _get_path(request)
-    place = engine.build_storage_path(request, path)
+    storage_path = engine.build_storage_path(request, path)
     if not path:
         raise BadRequest("missing path")
     if not request.data:
         raise BadRequest("missing data fields")
     with engine.view.transaction() as tx:
-        tx.put(place, msgspec.json.encode(request.data))
+        tx.put(storage_path, msgspec.json.encode(request.data))
     await tx.commit()
 
 
 async def delete(engine: CubbyholeEngine, request: Request) -> None:
     """Delete an object. Objects below its path are not deleted."""
     path = _get_path(request)
-    place = engine.build_storage_path(request, path)
+    storage_path = engine.build_storage_path(request, path)
     if path:
         with engine.view.transaction() as tx:
-            tx.delete(place)
+            tx.delete(storage_path)
         await tx.commit()
 
 

@@ -76,9 +76,9 @@ async def _verify_connection(connection: ConnectionConfig) -> None:
 
     This calls `whoami`, because the list of users could be arbitrarily long.
     """
-    answer = await send_request(connection, "GET", "whoami")
+    response = await send_request(connection, "GET", "whoami")
     try:
-        found = answer.json() if answer.status == 200 else None
+        found = response.json() if response.status == 200 else None
     except web.WebFailed:
         found = None
     if not isinstance(found, dict) or "tags" not in found:

@@ -60,10 +60,10 @@ class RabbitMQEngine(Engine):
 
     def get_connection_config(self) -> ConnectionConfig:
         """Return the connection settings. Raise BadRequest if they are not configured."""
-        found = CONNECTION.get(self.view)
-        if found is None:
+        config = CONNECTION.get(self.view)
+        if config is None:
             raise BadRequest("config/connection is missing")
-        return found
+        return config
 
     async def call_api(self, operation: str, method: str, *path: str, body: Any = None) -> None:
         """Send one API request to the given path segments. `operation` is "make" or "remove".
@@ -72,12 +72,12 @@ class RabbitMQEngine(Engine):
         """
         connection = self.get_connection_config()
         with self.system.connection().asking(operation):
-            answer = await send_request(connection, method, *path, body=body)
-        if answer.status == 404:
+            response = await send_request(connection, method, *path, body=body)
+        if response.status == 404:
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")
-        if answer.status >= 300:
+        if response.status >= 300:
             raise BadRequest(
-                f"RabbitMQ rejected {' '.join(path)}: {_extract_reason(answer) or f'status {answer.status}'}"
+                f"RabbitMQ rejected {' '.join(path)}: {_extract_reason(response) or f'status {response.status}'}"
             )
 
 
@@ -87,29 +87,29 @@ async def send_request(connection: ConnectionConfig, method: str, *path: str, bo
     login = encode_base64(f"{connection.username}:{connection.password}".encode())
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
     try:
-        answer = await web.send_request(
+        response = await web.send_request(
             method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)
         )
     except web.WebFailed as error:
         raise SystemUnreachable(str(error)) from None
-    if answer.status >= 500:
-        raise SystemUnreachable(f"status {answer.status}")
-    if answer.status in {401, 403}:
+    if response.status >= 500:
+        raise SystemUnreachable(f"status {response.status}")
+    if response.status in {401, 403}:
         raise SystemRejected(
-            f"RabbitMQ rejected {connection.username}: {_extract_reason(answer) or f'status {answer.status}'}"
+            f"RabbitMQ rejected {connection.username}: {_extract_reason(response) or f'status {response.status}'}"
         )
-    if answer.status == 404 and not _extract_reason(answer):
+    if response.status == 404 and not _extract_reason(response):
         # The 404 came from a proxy or another server, and must not be mistaken for "no such user".
         raise SystemRejected("connection_uri does not point to the management API")
-    return answer
+    return response
 
 
-def _extract_reason(answer: web.WebResponse) -> str:
+def _extract_reason(response: web.WebResponse) -> str:
     """Return RabbitMQ's error message, or "" if the response has none, as when another server sent it."""
     try:
-        found = answer.json()
+        body = response.json()
     except web.WebFailed:
-        found = None
-    reason = found.get("reason") if isinstance(found, dict) else None
+        body = None
+    reason = body.get("reason") if isinstance(body, dict) else None
     reason = reason[0] if isinstance(reason, list) and reason else reason  # the rest is Erlang detail
     return str(reason or "")[:REASON_CHARACTERS_MAX]

@@ -51,10 +51,10 @@ class LoadedCA:
 
 def require_ca(engine: SSHEngine) -> LoadedCA:
     """Return the mount's CA. Raise BadRequest if none is configured."""
-    found = engine.view.get_checked(CA.folder, LoadedCA)
-    if found is None:
+    ca = engine.view.get_checked(CA.folder, LoadedCA)
+    if ca is None:
         raise BadRequest(_MISSING)
-    return found
+    return ca
 
 
 async def configure(engine: SSHEngine, request: Request) -> Response | None:
@@ -66,8 +66,8 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     if engine.view.index_of(CA.folder):
         raise BadRequest(_ALREADY_CONFIGURED)
     if generated:
-        wanted = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
-        private = await engine.system.run_long(wanted.generate_key)
+        key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
+        private = await engine.system.run_long(key_spec.generate_key)
     else:
         private = await engine.system.run_blocking(_import_key_pair, private_text, public_text)
     stored = StoredCA(

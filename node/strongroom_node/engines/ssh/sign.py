@@ -42,14 +42,14 @@ async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
 async def issue(engine: SSHEngine, request: Request) -> Response | None:
     """Generate a key pair and sign it. The private key is returned but not stored."""
     role = _get_signing_role(engine, request)
-    wanted = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
-    private = await engine.system.run_long(wanted.generate_key)
+    key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
+    private = await engine.system.run_long(key_spec.generate_key)
     keypair.check_key_length(private.public_key(), role.allowed_user_key_lengths)
     response = await _sign_certificate(engine, request, role, private.public_key())
     response.data = {
         **(response.data or {}),
         "private_key": keypair.encode_private_key(private),
-        "private_key_type": wanted.name,
+        "private_key_type": key_spec.name,
     }
     return response
 
@@ -105,20 +105,20 @@ def _check_certificate_size(contents: SSHCertificateTemplate) -> None:
 
 
 def _select_cert_type(request: Request, role: SigningRole) -> str:
-    asked = str(request.get("cert_type"))
-    if asked not in TYPES:
+    requested = str(request.get("cert_type"))
+    if requested not in TYPES:
         raise BadRequest("cert_type must be either 'user' or 'host'")
-    if not (role.allow_user_certificates if asked == "user" else role.allow_host_certificates):
-        raise BadRequest(f"cert_type '{asked}' is not allowed by role")
-    return asked
+    if not (role.allow_user_certificates if requested == "user" else role.allow_host_certificates):
+        raise BadRequest(f"cert_type '{requested}' is not allowed by role")
+    return requested
 
 
 def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str:
     """Return the key ID, which servers log when the certificate is used."""
-    if asked := request.get("key_id", ""):
+    if requested := request.get("key_id", ""):
         if not role.allow_user_key_ids:
             raise BadRequest("setting key_id is not allowed by role")
-        return str(asked)
+        return str(requested)
     name = "" if request.auth is None else request.auth.display_name
     values = {
         "token_display_name": name,
@@ -131,10 +131,10 @@ def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str
 
 def _select_ttl(engine: SSHEngine, request: Request, role: SigningRole) -> int:
     longest = int(role.max_ttl or engine.system.max_lease_ttl())
-    asked = int(request.get("ttl", 0))
-    if asked > longest:
+    requested = int(request.get("ttl", 0))
+    if requested > longest:
         raise BadRequest(f"ttl is larger than maximum allowed {longest}")
-    return asked or min(int(role.ttl or engine.system.default_lease_ttl()), longest)
+    return requested or min(int(role.ttl or engine.system.default_lease_ttl()), longest)
 
 
 # --- principals, critical options and extensions
@@ -148,30 +148,30 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
         if is_host
         else (role.allowed_users, role.allowed_users_template)
     )
-    asked = sorted(set(split_comma_list(request.get("valid_principals", ""))))
-    if not asked and not is_host:
-        asked = split_comma_list(role.default_user)
+    requested = sorted(set(split_comma_list(request.get("valid_principals", ""))))
+    if not requested and not is_host:
+        requested = split_comma_list(role.default_user)
         if role.default_user_template:
-            asked = [_expand_template(engine, request, text) for text in asked]
-    if not asked and not role.allow_empty_principals:
+            requested = [_expand_template(engine, request, text) for text in requested]
+    if not requested and not role.allow_empty_principals:
         raise BadRequest(
             "refusing to issue unsafe, globally-valid certificate with no principals specified; set valid_principals "
             "or default_user, or allow_empty_principals on the role"
         )
-    if len(asked) > PRINCIPALS_MAX:
+    if len(requested) > PRINCIPALS_MAX:
         raise BadRequest(f"a certificate can have at most {PRINCIPALS_MAX} principals")
-    if not asked or allowed.strip() == "*":
-        return asked
+    if not requested or allowed.strip() == "*":
+        return requested
     names = frozenset(split_comma_list(allowed))
     if is_templated:
         names = frozenset(filter(None, (engine.expand_template(request, text) for text in names)))
     if not names:
         raise BadRequest("role is not configured to allow any principals")
     longest = max(map(len, names)) if is_host else 0
-    for name in asked:
+    for name in requested:
         if not (_is_host_allowed(name, names, longest, role) if is_host else name in names):
             raise BadRequest(f"{name} is not a valid value for valid_principals")
-    return asked
+    return requested
 
 
 def _is_host_allowed(name: str, domains: frozenset[str], longest: int, role: SigningRole) -> bool:

@@ -80,8 +80,8 @@ class JoinClient:
         try:
             return await self._request_grant(invitation, join_key)
         except JoinUnavailable as error:
-            told = {"address": invitation.address, "reason": str(error)}
-            self._repeats.log(_log.info, "invitation not kept, others are asked", **told)
+            log_fields = {"address": invitation.address, "reason": str(error)}
+            self._repeats.log(_log.info, "invitation not kept, others are asked", **log_fields)
             return await self._request_grant(await self.request_invitation(), join_key)
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
@@ -155,19 +155,19 @@ async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
 
 def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
-        told = msgspec.json.decode(content)
+        body = msgspec.json.decode(content)
     except msgspec.DecodeError as error:
         raise JoinUnavailable(f"status {status}, and no JSON") from error
-    data = told.get("data") if isinstance(told, dict) else None
+    data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):
-        errors = told.get("errors") if isinstance(told, dict) else None
+        errors = body.get("errors") if isinstance(body, dict) else None
         words = "; ".join(str(each) for each in errors[:4]) if isinstance(errors, list) else ""
         raise JoinUnavailable(f"status {status} {words}".strip()[:400])
     return data
 
 
-def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) -> JoinInvitation:
-    seal = told.get("seal_config")
+def _parse_invitation(target: JoinTarget, address: str, body: dict[str, Any]) -> JoinInvitation:
+    seal = body.get("seal_config")
     kind, shares, threshold = (
         (seal.get("type"), seal.get("secret_shares"), seal.get("secret_threshold"))
         if isinstance(seal, dict)
@@ -180,11 +180,11 @@ def _parse_invitation(target: JoinTarget, address: str, told: dict[str, Any]) ->
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
         raise JoinUnavailable("the response does not describe the seal")
-    return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(told, "join_key"))
+    return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(body, "join_key"))
 
 
-def _decode_field(told: dict[str, Any], name: str) -> bytes:
-    text = told.get(name)
+def _decode_field(body: dict[str, Any], name: str) -> bytes:
+    text = body.get(name)
     try:
         if isinstance(text, str):
             return base64.b64decode(text, validate=True)

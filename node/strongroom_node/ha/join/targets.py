@@ -66,8 +66,8 @@ class JoinTarget:
             return [self.api_address]
         name, port = parse_discovery(self.discovery)
         loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
-        hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in found)
+        address_infos = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
+        hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in address_infos)
         return [f"{self.scheme}://{_bracket_ipv6(host)}:{number}" for host, number in list(hosts)[:ADDRESSES_MAX]]
 
 

@@ -76,49 +76,49 @@ def _parse_filter(text: str, at: int, depth: int) -> tuple[bytes, int]:
     at += 1
     kind = text[at : at + 1]
     if kind == "!":
-        made, at = _parse_filter(text, at + 1, depth + 1)
-        made = element(_NOT, made)
+        encoded, at = _parse_filter(text, at + 1, depth + 1)
+        encoded = element(_NOT, encoded)
     elif kind in _SETS:
         parts: list[bytes] = []
         at += 1
         while text.startswith("(", at):
             part, at = _parse_filter(text, at, depth + 1)
             parts.append(part)
-        made = element(_SETS[kind], *parts)
+        encoded = element(_SETS[kind], *parts)
     else:
-        made, at = _parse_item(text, at)
+        encoded, at = _parse_item(text, at)
     if not text.startswith(")", at):
         raise FilterInvalid("a parenthesis of the search filter is not closed")
-    return made, at + 1
+    return encoded, at + 1
 
 
 def _parse_item(text: str, at: int) -> tuple[bytes, int]:
-    found = _ITEM.match(text, at)
-    if found is None:
+    match = _ITEM.match(text, at)
+    if match is None:
         return _parse_extensible_match(text, at)
-    name, comparison, value = element(OCTETS, found[1].encode()), found[2], found[3]
+    name, comparison, value = element(OCTETS, match[1].encode()), match[2], match[3]
     if comparison != "=" or "*" not in value:
-        return element(_COMPARISONS[comparison], name, element(OCTETS, _unescape_value(value))), found.end()
+        return element(_COMPARISONS[comparison], name, element(OCTETS, _unescape_value(value))), match.end()
     if value == "*":
-        return element(_PRESENT, found[1].encode()), found.end()
+        return element(_PRESENT, match[1].encode()), match.end()
     first, *middle, last = value.split("*")
     parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]
     made = [element(tag, _unescape_value(part)) for tag, part in parts if part]
-    return element(_SUBSTRINGS, name, element(SEQUENCE, *made)), found.end()
+    return element(_SUBSTRINGS, name, element(SEQUENCE, *made)), match.end()
 
 
 def _parse_extensible_match(text: str, at: int) -> tuple[bytes, int]:
     """Parse an extensible match, such as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
-    found = _RULE.match(text, at)
-    if found is None or not (found[1] or found[3]):
+    match = _RULE.match(text, at)
+    if match is None or not (match[1] or match[3]):
         raise FilterInvalid("a part of the search filter compares nothing")
-    made = [element(0x81, found[3].encode())] if found[3] else []
-    if found[1]:
-        made.append(element(0x82, found[1].encode()))
-    made.append(element(0x83, _unescape_value(found[4])))
-    if found[2]:
+    made = [element(0x81, match[3].encode())] if match[3] else []
+    if match[1]:
+        made.append(element(0x82, match[1].encode()))
+    made.append(element(0x83, _unescape_value(match[4])))
+    if match[2]:
         made.append(b"\x84" + boolean(True)[1:])
-    return element(_EXTENSIBLE, *made), found.end()
+    return element(_EXTENSIBLE, *made), match.end()
 
 
 def _unescape_value(value: str) -> bytes:

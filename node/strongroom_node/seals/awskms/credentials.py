@@ -64,17 +64,17 @@ class KMSCredentialProvider:
             token = _read_token(settings.web_identity_token_file)
             unsigned = connection | {"config": connection["config"].merge(AioConfig(signature_version=UNSIGNED))}
             async with self._session.create_client("sts", **unsigned) as client:
-                answer = await client.assume_role_with_web_identity(**role, WebIdentityToken=token)
+                response = await client.assume_role_with_web_identity(**role, WebIdentityToken=token)
         else:
             async with self._session.create_client("sts", **connection, **self._get_configured_keys()) as client:
-                answer = await client.assume_role(**role)
-        given = answer["Credentials"]
+                response = await client.assume_role(**role)
+        credentials = response["Credentials"]
         arguments = {
-            "aws_access_key_id": given["AccessKeyId"],
-            "aws_secret_access_key": given["SecretAccessKey"],
-            "aws_session_token": given["SessionToken"],
+            "aws_access_key_id": credentials["AccessKeyId"],
+            "aws_secret_access_key": credentials["SecretAccessKey"],
+            "aws_session_token": credentials["SessionToken"],
         }
-        return _AssumedRole(arguments, given["Expiration"].timestamp())
+        return _AssumedRole(arguments, credentials["Expiration"].timestamp())
 
     def __repr__(self) -> str:
         """Omit the credentials."""

@@ -46,10 +46,10 @@ class AWSKeyService:
         The result's key ID is the ARN of the key itself, even if an alias is configured. Pointing the alias at another
         key therefore makes earlier blobs not current.
         """
-        answer = await self._call_kms(
+        response = await self._call_kms(
             "Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=ENCRYPTION_CONTEXT
         )
-        return WrappedKey(_require_field(answer, "KeyId", str), _require_field(answer, "CiphertextBlob", bytes))
+        return WrappedKey(_require_field(response, "KeyId", str), _require_field(response, "CiphertextBlob", bytes))
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
         """Decrypt a data key. Raises UnwrapFailed, SealUnavailable or SealRefused.
@@ -60,18 +60,18 @@ class AWSKeyService:
         """
         if not parse_arn_account(wrapped.key_id) or parse_arn_account(wrapped.key_id) != await self._resolve_account():
             raise UnwrapFailed("the stored key was wrapped by a key of another AWS account")
-        answer = await self._call_kms(
+        response = await self._call_kms(
             "Decrypt", KeyId=wrapped.key_id, CiphertextBlob=wrapped.ciphertext, EncryptionContext=ENCRYPTION_CONTEXT
         )
-        return _require_field(answer, "Plaintext", bytes)
+        return _require_field(response, "Plaintext", bytes)
 
     async def run(self) -> None:
         """Do nothing: roles are assumed again on demand."""
 
     async def _resolve_account(self) -> str:
         if not self._account:
-            answer = await self._call_kms("DescribeKey", KeyId=self._settings.key_id)
-            self._account = parse_arn_account(str(answer.get("KeyMetadata", {}).get("Arn", "")))
+            response = await self._call_kms("DescribeKey", KeyId=self._settings.key_id)
+            self._account = parse_arn_account(str(response.get("KeyMetadata", {}).get("Arn", "")))
         return self._account
 
     async def _call_kms(self, operation: str, *, KeyId: str, **parameters: Any) -> dict[str, Any]:  # noqa: N803 -- AWS' name
@@ -84,10 +84,10 @@ class AWSKeyService:
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
                 async with self._session.create_client("kms", **connection, **signing, **endpoint) as client:
                     call = {"Encrypt": client.encrypt, "Decrypt": client.decrypt, "DescribeKey": client.describe_key}
-                    answer: dict[str, Any] = await call[operation](
+                    response: dict[str, Any] = await call[operation](
                         KeyId=replace_arn_region(KeyId, region), **parameters
                     )
-                    return answer
+                    return response
         except (BotoCoreError, ClientError, TimeoutError, ValueError) as error:
             raise classify_error(operation, error) from None  # the AWS message may disclose too much
 
@@ -104,8 +104,8 @@ class AWSKeyService:
         return f"{self._settings.key_id} in {self._settings.region or 'its region'}"
 
 
-def _require_field(answer: dict[str, Any], name: str, kind: type[V]) -> V:
-    value = answer.get(name)
+def _require_field(response: dict[str, Any], name: str, kind: type[V]) -> V:
+    value = response.get(name)
     if not isinstance(value, kind):
         raise SealUnavailable("the response is not a valid AWS KMS response")
     return value

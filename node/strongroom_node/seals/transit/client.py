@@ -51,17 +51,17 @@ class TransitClient:
         url = f"{settings.address}/v1/{path}"
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
-                answer = await self._post(url, body)
-                if answer.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
-                    target = answer.headers.get("location", "")
+                response = await self._post(url, body)
+                if response.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
+                    target = response.headers.get("location", "")
                     if not target.startswith(url.partition("://")[0] + "://"):
                         raise SealUnavailable("a redirect of the server leads elsewhere")
-                    answer = await self._post(target, body)
+                    response = await self._post(target, body)
         except TimeoutError:
             raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
         except WebFailed as error:
             raise SealUnavailable(str(error)) from None
-        return self._read(answer.status, answer.body)
+        return self._read(response.status, response.body)
 
     async def _post(self, url: str, body: dict[str, Any]) -> WebResponse:
         settings = self._settings
@@ -88,25 +88,25 @@ class TransitClient:
     def _read(self, status: int, body: bytes) -> TransitResponse:
         """Decode a 200 response, or raise the error for any other status."""
         try:
-            answer = msgspec.json.decode(body, type=TransitResponse)
+            response = msgspec.json.decode(body, type=TransitResponse)
         except (msgspec.DecodeError, RecursionError):
-            answer = None
+            response = None
         if status == 200:
-            if answer is None:
+            if response is None:
                 raise SealUnavailable("the response is not a valid transit response")
-            return answer
-        words = "" if answer is None else self._format_errors(answer.errors or [])
-        told = f"the server returned {status}{words}"
+            return response
+        words = "" if response is None else self._format_errors(response.errors or [])
+        message = f"the server returned {status}{words}"
         match status:
             case 400:
-                raise TransitRequestRejected(told)
+                raise TransitRequestRejected(message)
             case 403:
                 raise SealRefused("permission denied: the token has expired, or its policies do not allow it")
             case 404:
                 raise SealRefused("the server has no transit engine at mount_path")
             case _ if status >= 500 or status in _BUSY:
-                raise SealUnavailable(told)
-        raise SealRefused(told)
+                raise SealUnavailable(message)
+        raise SealRefused(message)
 
     def _format_errors(self, errors: list[str]) -> str:
         """Format the server's errors as one line of bounded length, with the token redacted."""

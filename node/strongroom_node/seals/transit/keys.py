@@ -25,15 +25,15 @@ class TransitKeyService:
         """Encrypt a data key with the latest key version. Raises SealUnavailable or SealRefused."""
         plaintext = base64.b64encode(data_key).decode()
         try:
-            answer = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
+            response = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
         except TransitRequestRejected as error:
             raise SealRefused(str(error)) from None
-        ciphertext = _require_string(answer.data, "ciphertext")
-        found = _CIPHERTEXT.match(ciphertext)
-        if found is None:
+        ciphertext = _require_string(response.data, "ciphertext")
+        match = _CIPHERTEXT.match(ciphertext)
+        if match is None:
             raise SealUnavailable(_NOT_TRANSIT)
         settings = self._settings
-        key_id = f"{settings.key_id_prefix}{settings.mount_path}/{settings.key_name}:{found[1]}"
+        key_id = f"{settings.key_id_prefix}{settings.mount_path}/{settings.key_name}:{match[1]}"
         return WrappedKey(key_id, ciphertext.encode())
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
@@ -45,11 +45,11 @@ class TransitKeyService:
         if _CIPHERTEXT.match(ciphertext) is None:
             raise UnwrapFailed("the wrapped key is not of a transit engine")
         try:
-            answer = await self._client.post(self._settings.path("decrypt"), {"ciphertext": ciphertext})
+            response = await self._client.post(self._settings.path("decrypt"), {"ciphertext": ciphertext})
         except TransitRequestRejected as error:
             raise UnwrapFailed(str(error)) from None
         try:
-            return base64.b64decode(_require_string(answer.data, "plaintext"), validate=True)
+            return base64.b64decode(_require_string(response.data, "plaintext"), validate=True)
         except ValueError:
             raise SealUnavailable(_NOT_TRANSIT) from None
 

@@ -46,7 +46,7 @@ class TransitTokenRenewer:
         is_late = was_renewed = False
         while True:
             try:
-                answer = await self._client.post("auth/token/renew-self", {})
+                response = await self._client.post("auth/token/renew-self", {})
             except SealUnavailable as error:
                 if not is_late:
                     log.warning("token of the seal not renewed, trying again", reason=str(error))
@@ -59,7 +59,7 @@ class TransitTokenRenewer:
                 else:
                     log.warning("token of the seal is not renewed", reason=str(error))
                 return
-            lease, is_renewable = _parse_lease(answer)
+            lease, is_renewable = _parse_lease(response)
             seconds = compute_renewal_delay(lease, is_renewable=is_renewable)
             if seconds is None:
                 if lease > 0:
@@ -71,8 +71,8 @@ class TransitTokenRenewer:
             await self._pause(seconds)
 
 
-def _parse_lease(answer: TransitResponse) -> tuple[float, bool]:
+def _parse_lease(response: TransitResponse) -> tuple[float, bool]:
     """Return the token's TTL in seconds, and whether it is renewable."""
-    auth = answer.auth or {}
+    auth = response.auth or {}
     seconds = auth.get("lease_duration")
     return (float(seconds) if isinstance(seconds, int) else 0.0), auth.get("renewable") is True

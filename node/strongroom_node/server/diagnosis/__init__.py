@@ -31,11 +31,11 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], left_out: Collect
     try:
         plan = read_plan(ServerOptions(config_paths=tuple(paths)), environ)
     except ConfigInvalid as error:
-        found = [failure("configuration", str(error), "Correct this place. No server starts with it.")]
-        return found + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
-    found = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
-    found = found or [Finding("configuration", FindingStatus.SUCCESS, "everything in it has a meaning")]
+        findings = [failure("configuration", str(error), "Correct this place. No server starts with it.")]
+        return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
+    findings = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
+    findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "everything in it has a meaning")]
     for name, (look, fine) in CHECKS.items():
         if name not in left_out:
-            found += list(look(plan.config)) or [Finding(name, FindingStatus.SUCCESS, fine)]
-    return found
+            findings += list(look(plan.config)) or [Finding(name, FindingStatus.SUCCESS, fine)]
+    return findings

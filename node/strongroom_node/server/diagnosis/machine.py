@@ -53,7 +53,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     folder = get_storage_directory(config)
     if folder is None:
         return
-    there = find_existing_ancestor(folder)
+    ancestor = find_existing_ancestor(folder)
     if fault := check_directory(folder) or check_ownership(folder):
         yield fault
         return
@@ -66,16 +66,16 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
             require_own_data(folder, raft.node_id)
         except ConfigInvalid as error:
             yield failure("storage", str(error), "See whether this is the configuration of another machine.")
-    disk = shutil.disk_usage(there)
+    disk = shutil.disk_usage(ancestor)
     if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
-        text = f"only {disk.free >> 20} MiB are free at {there}, so writes will soon be rejected"
+        text = f"only {disk.free >> 20} MiB are free at {ancestor}, so writes will soon be rejected"
         yield failure("storage", text, "Free disk space, or use a larger disk.")
-    kind = find_file_system_type(there.resolve(), _MOUNTS.read_text(errors="replace"))
+    kind = find_file_system_type(ancestor.resolve(), _MOUNTS.read_text(errors="replace"))
     if kind in _REMOTE:
-        text = f"{there} is on another machine's disk ({kind}), where the store can become corrupt"
+        text = f"{ancestor} is on another machine's disk ({kind}), where the store can become corrupt"
         yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
     elif kind in {"tmpfs", "ramfs"}:
-        text = f"{there} is in memory ({kind}), and empty when the machine has been restarted"
+        text = f"{ancestor} is in memory ({kind}), and empty when the machine has been restarted"
         yield warning("storage", text, "Use a disk.")
 
 
@@ -94,11 +94,11 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
 
 def check_directory(folder: Path) -> Finding | None:
     """Return a failure if a directory can be neither used nor created, otherwise None."""
-    there = find_existing_ancestor(folder)
-    if not there.is_dir():
-        return failure("storage", f"{there} is a file, not a directory", "Set another path, or move the file.")
-    if not os.access(there, os.W_OK | os.X_OK):
-        text = f"{there} cannot be written by this user"
+    ancestor = find_existing_ancestor(folder)
+    if not ancestor.is_dir():
+        return failure("storage", f"{ancestor} is a file, not a directory", "Set another path, or move the file.")
+    if not os.access(ancestor, os.W_OK | os.X_OK):
+        text = f"{ancestor} cannot be written by this user"
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {folder}"
         return failure("storage", text, _OWN.format(folder=folder) if folder.exists() else repair)
     return None
@@ -134,7 +134,7 @@ def find_file_system_type(path: Path, mounts: str) -> str:
         fields = before.split()
         if len(fields) < 5 or not after:
             continue
-        place = Path(fields[4].replace("\\040", " "))
-        if path.is_relative_to(place) and len(place.parts) >= depth:  # a later mount hides an earlier one
-            depth, kind = len(place.parts), after.split()[0]
+        mount_point = Path(fields[4].replace("\\040", " "))
+        if path.is_relative_to(mount_point) and len(mount_point.parts) >= depth:  # a later mount hides an earlier one
+            depth, kind = len(mount_point.parts), after.split()[0]
     return kind

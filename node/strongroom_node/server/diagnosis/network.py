@@ -66,17 +66,17 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     except (TLSInvalid, OSError, ValueError) as error:
         yield failure(about, str(error), "Put the right files there, readable by the user of the server.")
         return
-    now, ends = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
+    now, not_after = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
     renew = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
         renew = "Start the server and unseal it: it requests a new one automatically."
-    if ends <= now:
-        yield failure(about, f"its certificate expired on {ends:%Y-%m-%d}, so that no client connects", renew)
+    if not_after <= now:
+        yield failure(about, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", renew)
     elif certificate.not_valid_before_utc > now:
         text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
         yield failure(about, text, "Check the clock of this machine: timedatectl")
-    elif ends <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
-        yield warning(about, f"its certificate expires on {ends:%Y-%m-%d}", renew)
+    elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
+        yield warning(about, f"its certificate expires on {not_after:%Y-%m-%d}", renew)
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"its certificate does not name {public_host}, where api_addr sends clients"
         yield warning(about, text, "Issue a certificate for that name, or change api_addr.")

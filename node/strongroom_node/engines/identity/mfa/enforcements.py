@@ -17,8 +17,8 @@ _TARGET_FIELDS: Final = ("auth_method_accessors", "auth_method_types", "identity
 
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an enforcement by name."""
-    found = engine.store.mfa.get_enforcement(request.fields["name"])
-    return None if found is None else Response(data=found.describe())
+    enforcement = engine.store.mfa.get_enforcement(request.fields["name"])
+    return None if enforcement is None else Response(data=enforcement.describe())
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
@@ -55,8 +55,11 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List enforcement names, with the settings of each."""
-    found = engine.store.mfa.list_enforcements()
-    return listing([one.name for one in found], {one.name: one.describe() for one in found})
+    enforcements = engine.store.mfa.list_enforcements()
+    return listing(
+        [enforcement.name for enforcement in enforcements],
+        {enforcement.name: enforcement.describe() for enforcement in enforcements},
+    )
 
 
 _FIELDS: Final[dict[str, Field]] = {

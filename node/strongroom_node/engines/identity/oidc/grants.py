@@ -28,10 +28,10 @@ _SWEEP_MINUTES: Final = 1500
 """Number of minutes that one sweep deletes: over a day's worth, in case there was no active node for that long."""
 
 
-def issue_grant(tx: Transaction, kind: str, grant: Grant, ends: int) -> str:
-    """Store a grant until `ends` and return its code or token. `kind` keeps a code from being used as a token."""
-    text = f"{-(-ends // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
-    tx.put(_build_grant_key(kind, text), _encode((ends, grant)))
+def issue_grant(tx: Transaction, kind: str, grant: Grant, expiry: int) -> str:
+    """Store a grant until `expiry` and return its code or token. `kind` keeps a code from being used as a token."""
+    text = f"{-(-expiry // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
+    tx.put(_build_grant_key(kind, text), _encode((expiry, grant)))
     return text
 
 

@@ -46,10 +46,10 @@ class LoadedNamedKey:
 
 def require_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey:
     """Return a named key. Raise BadRequest if it does not exist."""
-    found = engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
-    if found is None:
+    key = engine.store.oidc.get_checked(KEYS.folder + name, LoadedNamedKey)
+    if key is None:
         raise BadRequest(f'cannot find key "{name[:100]}"')
-    return found
+    return key
 
 
 def get_unix_time(engine: IdentityEngine) -> int:
