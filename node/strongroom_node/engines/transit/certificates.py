@@ -8,10 +8,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import PrivateKey, PublicKey, SigningVersion, encode_public_der
+from strongroom_node.engines.transit.crypto.asymmetric import PrivateKey, PublicKey, SigningVersion, encode_public_der
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, load_version_record, put_version
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
-from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.sdk.certificates import UNREADABLE, encode_pem
 from strongroom_node.sdk.errors import BadRequest

@@ -22,6 +22,7 @@ from strongroom_node.engines.transit.batch import (
     run_batch,
     run_single,
 )
+from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
     ASSOCIATED_INVALID,
     ITEM_FIELDS,
@@ -31,7 +32,6 @@ from strongroom_node.engines.transit.encrypt import (
     resolve_target,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.material import KeyVersion
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field, encode_json_base64, split_versioned
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64

@@ -7,7 +7,6 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     STATUS_FIELDS,
@@ -22,10 +21,11 @@ from strongroom_node.engines.transit.batch import (
     run_batch,
     run_single,
 )
+from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
+from strongroom_node.engines.transit.crypto.material import KeyVersion, Random
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.keys import KeySettings, get_or_create_key
-from strongroom_node.engines.transit.material import KeyVersion, Random
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.wire_format import build_json_prefix, decode_base64_field, encode_json_string
 from strongroom_node.sdk.encoding import encode_base64

@@ -3,8 +3,8 @@
 from typing import Final
 
 from strongroom_node.engines.transit import record, versions
+from strongroom_node.engines.transit.crypto.material import KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
-from strongroom_node.engines.transit.material import KeyVersion, VersionRecord
 from strongroom_node.engines.transit.record import Config, TransitKey
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest

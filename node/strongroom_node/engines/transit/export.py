@@ -6,11 +6,11 @@ from typing import Final, cast
 from cryptography.hazmat.primitives import serialization
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import format_public_key, load_private_key
 from strongroom_node.engines.transit.certificates import format_chain
+from strongroom_node.engines.transit.crypto.asymmetric import format_public_key, load_private_key
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
-from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest

@@ -11,7 +11,8 @@ from typing import Any, Final, cast
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.asymmetric import (
+from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
+from strongroom_node.engines.transit.crypto.asymmetric import (
     SEED_BYTES,
     encode_private_der,
     encode_public_der,
@@ -19,7 +20,7 @@ from strongroom_node.engines.transit.asymmetric import (
     load_private_key,
     load_public_key,
 )
-from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,
     HMAC_KEY_BYTES_MIN,
@@ -27,7 +28,6 @@ from strongroom_node.engines.transit.key_types import (
     KeyFamily,
     KeyType,
 )
-from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.engines.transit.record import COUNTER, HKDF, NUMBER_MAX, VERSIONS_MAX, BackupStamp, TransitKey
 from strongroom_node.engines.transit.wrapping import check_key_type
 from strongroom_node.sdk.certificates import UNREADABLE

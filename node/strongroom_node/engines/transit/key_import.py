@@ -7,8 +7,9 @@ import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.asymmetric import ECDSAVersion
-from strongroom_node.engines.transit.derivation import derive_key_bytes
+from strongroom_node.engines.transit.crypto.asymmetric import ECDSAVersion
+from strongroom_node.engines.transit.crypto.derivation import derive_key_bytes
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import (
     KEYS,
     TransitEngine,
@@ -19,7 +20,6 @@ from strongroom_node.engines.transit.engine import (
 )
 from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.keys import parse_key_type
-from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.engines.transit.record import COUNTER, HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.engines.transit.wrapping import (

@@ -6,8 +6,8 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import Ed25519Version, format_public_key
 from strongroom_node.engines.transit.certificates import format_chain
+from strongroom_node.engines.transit.crypto.asymmetric import Ed25519Version, format_public_key
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, generate_key_id, put_new_version
 from strongroom_node.engines.transit.key_types import (
     HMAC_KEY_BYTES_MAX,

@@ -18,9 +18,9 @@ from strongroom_node.engines.transit.batch import (
     run_job,
     run_single,
 )
+from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import NOT_FOUND
 from strongroom_node.engines.transit.engine import TransitEngine
-from strongroom_node.engines.transit.material import KeyVersion
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import HASH_DEFAULT, HASHES
 from strongroom_node.engines.transit.wire_format import decode_base64_field, join_versioned, split_versioned

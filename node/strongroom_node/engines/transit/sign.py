@@ -4,7 +4,6 @@ from functools import partial
 from typing import Final, cast
 
 from strongroom_node.engines.transit import record, responses
-from strongroom_node.engines.transit.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.batch import (
     BATCH_FIELDS,
     BatchItem,
@@ -18,6 +17,7 @@ from strongroom_node.engines.transit.batch import (
     run_job,
     run_single,
 )
+from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.decrypt import TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorithm, prepare_verify_mac

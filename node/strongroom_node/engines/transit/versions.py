@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from strongroom_node.engines.transit.asymmetric import (
+from strongroom_node.engines.transit.crypto.asymmetric import (
     ECDSAVersion,
     Ed25519Version,
     RSAVersion,
@@ -13,8 +13,8 @@ from strongroom_node.engines.transit.asymmetric import (
     encode_private_der,
     encode_public_der,
 )
+from strongroom_node.engines.transit.crypto.material import CipherVersion, KeyVersion, VersionRecord
 from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES, KEY_TYPES, KeyFamily, KeyType
-from strongroom_node.engines.transit.material import CipherVersion, KeyVersion, VersionRecord
 from strongroom_storage.crypto.entropy import random_bytes
 
 PUBLIC_EXPONENT: Final = 65537

@@ -10,13 +10,14 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 from strongroom_node.engines.transit import responses, versions
-from strongroom_node.engines.transit.asymmetric import (
+from strongroom_node.engines.transit.crypto.asymmetric import (
     SEED_BYTES,
     PrivateKey,
     RSAVersion,
     encode_public_der,
     format_public_key,
 )
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.export import select_versions
 from strongroom_node.engines.transit.key_types import (
@@ -26,7 +27,6 @@ from strongroom_node.engines.transit.key_types import (
     KeyFamily,
     KeyType,
 )
-from strongroom_node.engines.transit.material import VersionRecord
 from strongroom_node.sdk.certificates import UNREADABLE, load_public_key
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest

@@ -12,9 +12,9 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
-from strongroom_node.engines.transit.derivation import derive_key_bytes
+from strongroom_node.engines.transit.crypto.derivation import derive_key_bytes
+from strongroom_node.engines.transit.crypto.material import CONTEXT_MISSING, KeyVersion, Random, VersionRecord
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
-from strongroom_node.engines.transit.material import CONTEXT_MISSING, KeyVersion, Random, VersionRecord
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
 from strongroom_node.sdk.certificates import encode_pem

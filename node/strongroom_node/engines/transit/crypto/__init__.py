@@ -1,0 +1,1 @@
+"""The cryptographic operations of key versions: ciphers, signatures and key derivation."""
