@@ -226,7 +226,7 @@ def test_what_else_goes_wrong_is_no_want_of_space(
         raise error
 
     monkeypatch.setattr("strongroom_storage.backends.lmdb._change", fail)
-    monkeypatch.setattr("strongroom_storage.backends.lmdb.has_room", lambda _folder, _size: has_space)
+    monkeypatch.setattr("strongroom_storage.backends.lmdb.has_space_for", lambda _folder, _size: has_space)
     with pytest.raises(StoreFull if is_full else lmdb.Error):
         store.apply([(b"k", b"v")])
     store.close()
