@@ -28,7 +28,7 @@ def _write_files(context: Context) -> int:
 
 DEPLOY_FILES: Final = Command(
     "[DIRECTORY]",
-    'Writes this version\'s deployment files to a new or empty directory, by default "deploy": systemd units, '
+    'Writes this version\'s deployment files to a new or empty directory, by default "deploy": systemd units,\n'
     "configurations for load balancers, Helm and Prometheus, and the runbooks.",
     _write_files,
     arguments_max=1,
