@@ -22,7 +22,9 @@ ROOT_KEY = bytes(range(32))
 
 def is_caught_up(log, node_id: str) -> bool:
     """Return whether the log's node leads and `node_id` has acknowledged all of its entries."""
-    return any(peer.node_id == node_id and peer.last_index >= log.last_index for peer in log.list_peers())
+    return log.is_active and any(
+        peer.node_id == node_id and peer.last_index >= log.last_index for peer in log.list_peers()
+    )
 
 
 async def fill(store, count, start=0, size=10):
