@@ -22,6 +22,7 @@ PROGRAMS = {
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",
+    "verify": "benchmarks.macro.verify",
     "ui": "benchmarks.macro.ui",
 }
 

@@ -51,6 +51,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+      - alert: StrongroomBackupUnverified
+        # Every node reports the same replicated times. An hour is the timeout of a verification.
+        expr: |-
+          max by (job, snapshot_config_name) (vault_autosnapshots_last_success_time)
+          > max by (job, snapshot_config_name) (vault_autosnapshots_last_verified_time)
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "the latest snapshot of the schedule {{ $labels.snapshot_config_name }} has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
       - alert: StrongroomSealAway
         expr: vault_seal_unreachable_time > 3600000
         labels: {severity: warning}

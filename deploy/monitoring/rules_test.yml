@@ -96,6 +96,18 @@ tests:
             exp_annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_autosnapshots_last_success_time{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '100x70'}
+      - {series: 'vault_autosnapshots_last_verified_time{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '0x70'}
+      - {series: 'vault_autosnapshots_last_success_time{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '100x70'}
+      - {series: 'vault_autosnapshots_last_verified_time{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '0 0 100x68'}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: StrongroomBackupUnverified
+        exp_alerts:
+          - exp_labels: {job: strongroom, snapshot_config_name: daily, severity: warning}
+            exp_annotations: {summary: "the latest snapshot of the schedule daily has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0 0 3600001x30'}
     alert_rule_test:
       - eval_time: 5m

@@ -5,6 +5,7 @@
 #   BACKUP_FOLDER   snapshot directory              (/var/lib/strongroom-backup)
 #   BACKUP_DAYS     retention in days               (30)
 #   BACKUP_COPY     a command that copies the file named by its last argument to another place: "cp -t /mnt/backups"
+#   BACKUP_VERIFY   if not empty, the server decrypts the snapshot; needs update on sys/storage/raft/snapshot-verify
 #   BACKUP_METRICS  a file for node_exporter, used by the alert StrongroomBackupMissing
 set -eu
 umask 077
@@ -24,6 +25,10 @@ strongroom operator raft snapshot inspect "$folder/$name"
 if [ -n "${BACKUP_COPY:-}" ]; then
     # Words of the command are split on purpose.
     $BACKUP_COPY "$folder/$name"
+fi
+if [ -n "${BACKUP_VERIFY:-}" ]; then
+    # A failure leaves the new copy and the old snapshots in place, and records no success.
+    strongroom operator raft snapshot verify "$folder/$name"
 fi
 find "$folder" -name 'strongroom-*.snap' -type f -mtime "+${BACKUP_DAYS:-30}" -delete
 

@@ -71,6 +71,7 @@ def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
     os.utime(folder / "unrelated.txt", (0, 0))
     with running_kv_cluster(tmp_path / "nodes", 1) as nodes:
         (node,) = nodes
+        policy += '\npath "sys/storage/raft/snapshot-verify" { capabilities = ["update"] }'
         assert node.ask("PUT", "sys/policies/acl/backup", {"policy": policy}).status == 204
         assert node.ask("POST", "sys/auth/approle", {"type": "approle"}).status == 204
         assert node.ask("POST", "auth/approle/role/backup", {"token_policies": ["backup"]}).status == 204
@@ -90,6 +91,7 @@ def test_a_backup_is_saved_checked_copied_and_dated(tmp_path):
             CREDENTIALS_DIRECTORY=str(credentials),
             BACKUP_FOLDER=str(folder),
             BACKUP_COPY=f"cp -t {tmp_path}",
+            BACKUP_VERIFY="1",
             BACKUP_METRICS=str(tmp_path / "backup.prom"),
         )
         assert done.returncode == 0, done

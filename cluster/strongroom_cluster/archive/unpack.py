@@ -2,8 +2,9 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 import lmdb
 
@@ -83,24 +84,16 @@ def unpack_archive(
     stopping.
     """
     require_space(draft.folder, file.stat().st_size)
-    parser = SnapshotParser()
-    limit = draft.free_bytes() - SPARE_BYTES
-    reader = ArchiveReader(lambda data: _stage_records(parser, draft, context, data), max(limit, 0))
-    try:
-        with file.open("rb") as opened:
-            while data := opened.read(_CHUNK_BYTES):
-                reader.feed(data)
-                if is_stopping():
-                    raise StagingRejected("the node stops")
-        contents = reader.finish()
-    except (SnapshotInvalid, lmdb.Error) as error:
-        raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
+
+    def require_running(_read_bytes: int) -> None:
+        if is_stopping():
+            raise StagingRejected("the node stops")
+
+    limit = max(draft.free_bytes() - SPARE_BYTES, 0)
+    with file.open("rb") as opened:
+        contents = read_archive_records(opened, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:
         raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
-    if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
-        raise ArchiveInvalid(
-            f"{layout.STATE_FILE} is truncated, or its index or term differs from that in {layout.META_FILE}"
-        )
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if keyring is None and not is_forced:
         raise ArchiveKeysMismatch("the snapshot was created with different keys")
@@ -118,27 +111,60 @@ _COUNTERS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLA
 _COUNT_MAX: Final = 1 << 62
 
 
-def _stage_records(parser: SnapshotParser, draft: StageDraft, context: RestoreContext, data: bytes) -> None:
-    """Validate and stage the records that `data` completes."""
-    records = []
-    for key, record in parser.feed(data):
+def read_archive_records(
+    archive: BinaryIO,
+    append: Callable[[list[tuple[bytes, bytes]]], None],
+    state_bytes_max: int,
+    on_read: Callable[[int], None],
+) -> ArchiveContents:
+    """Read an archive, and pass its validated records to `append` in key order. Raises ArchiveInvalid.
+
+    The records must not be used before this returns. `on_read` receives the number of bytes read so far.
+    """
+    parser = SnapshotParser()
+
+    def take_state(data: bytes) -> None:
+        if records := parser.feed(data):
+            _validate_records(records, parser.index)
+            append(records)
+
+    reader, read_bytes = ArchiveReader(take_state, state_bytes_max), 0
+    try:
+        while data := archive.read(_CHUNK_BYTES):
+            reader.feed(data)
+            read_bytes += len(data)
+            on_read(read_bytes)
+        contents = reader.finish()
+    except (SnapshotInvalid, lmdb.Error) as error:
+        raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
+    if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):
+        raise ArchiveInvalid(
+            f"{layout.STATE_FILE} is truncated, or its index or term differs from that in {layout.META_FILE}"
+        )
+    return contents
+
+
+def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -> None:
+    for key, record in records:
         if key.startswith(RESERVED):
             if key not in _COUNTERS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _COUNT_MAX:
                 raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
-            records.append((key, record))
-            continue
-        if len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
+        elif len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
             raise ArchiveInvalid("the snapshot holds a record that no store would")
+        elif INDEX.unpack_from(record)[0] > snapshot_index:
+            raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
+
+
+def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tuple[bytes, bytes]]) -> None:
+    """Stage the records that do not belong to the current cluster, with their indexes clamped."""
+    staged = []
+    for key, record in records:
         if key.startswith(context.own):
             continue
-        changed: int = INDEX.unpack_from(record)[0]
-        if changed > parser.index:
-            raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
-        if changed > context.index:
-            record = INDEX.pack(context.index) + record[FLAGS_OFFSET:]  # noqa: PLW2901  -- the same record, with its index
-        records.append((key, record))
-    if records:
-        draft.append(records)
+        is_newer = not key.startswith(RESERVED) and INDEX.unpack_from(record)[0] > context.index
+        staged.append((key, INDEX.pack(context.index) + record[FLAGS_OFFSET:] if is_newer else record))
+    if staged:
+        draft.append(staged)
 
 
 def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:

@@ -44,6 +44,10 @@ class ProgressLine:
 
     def __exit__(self, *_error: object) -> None:
         """Clear the progress line."""
+        self.clear()
+
+    def clear(self) -> None:
+        """Clear the progress line until the next update, for example before a prompt."""
         if self._is_shown and self._told > float("-inf"):
             self._write("")
             self._stderr.write("\r")

@@ -105,6 +105,7 @@ _SNAPSHOT = CommandGroup(
         "inspect": _make_leaf("snapshot:INSPECT", "Summarizes a snapshot file"),
         "restore": _make_leaf("snapshot:RESTORE", "Installs a snapshot"),
         "save": _make_leaf("snapshot:SAVE", "Saves a snapshot to a file"),
+        "verify": _make_leaf("snapshot_verify:VERIFY", "Checks that a snapshot can be restored"),
     },
 )
 _RAFT = CommandGroup(

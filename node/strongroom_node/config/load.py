@@ -75,6 +75,16 @@ def load_config(
     return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload)
 
 
+def load_seal_stanzas(paths: Sequence[str | Path], environ: Mapping[str, str]) -> tuple[SealConfig, ...]:
+    """Load only the seals of a configuration, which need not have a storage or a listener. Raises ConfigInvalid."""
+    state = _MergedSettings()
+    for source in read_sources(paths, environ):
+        _add_source(state, source)
+    seals = apply_environment(ServerConfig(seals=tuple(state.seals)), environ, set()).seals
+    _check_seals(seals)
+    return seals
+
+
 def merge_sources(
     sources: Sequence[ConfigSource],
     environ: Mapping[str, str],

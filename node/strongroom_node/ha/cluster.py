@@ -27,6 +27,7 @@ from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserv
 from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.ha.wire import WireInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.path import Where
@@ -124,7 +125,9 @@ class RaftCluster:
         self.succession = RootKeyDistributor(store, self._lock_out)
         self.snapshots = SnapshotStreamer(store, origin, now)
         folders = AllowedDirectories(store.folder, facts.snapshot_dirs)
-        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, observer, now)
+        self.verifier = SnapshotVerifier(store.folder, "upload", seal_facts)
+        auto_verifier = SnapshotVerifier(store.folder, "auto", seal_facts)
+        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, auto_verifier, folders, observer, now)
         self.restorer = SnapshotRestorer(
             store, RaftRestoreTarget(store), self.membership, seal_facts, self.get_active_address
         )

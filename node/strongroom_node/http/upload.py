@@ -9,7 +9,9 @@ from strongroom_node.http.server.transfer_rate import TransferRate
 from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import RequestHead
 
-UPLOAD_PATHS: Final = frozenset({"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force"})
+UPLOAD_PATHS: Final = frozenset(
+    {"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force", "/v1/sys/storage/raft/snapshot-verify"}
+)
 """The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""
 
 _METHODS: Final = frozenset({"POST", "PUT"})

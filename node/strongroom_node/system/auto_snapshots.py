@@ -66,6 +66,9 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.parts.now())),
             "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
+            "verified_time": _format_time(outcome.verified),
+            "verified_result": outcome.verified_result,
+            "verified_error": outcome.verified_error,
         }
     )
 

@@ -1,6 +1,8 @@
-"""`sys/storage/raft/snapshot`: save and restore snapshots of the cluster's state."""
+"""`sys/storage/raft/snapshot`: save, verify and restore snapshots of the cluster's state."""
 
 from typing import TYPE_CHECKING
+
+import msgspec
 
 from strongroom_node.core.cluster.interface import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
@@ -44,6 +46,14 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     await archives.restorer.restore(request.upload, is_forced=is_forced)
 
 
+async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:
+    """Verify the snapshot in the request body. A bad snapshot is a result, not an error."""
+    verifier = require_snapshot_support(engine).verifier
+    if request.upload is None:
+        raise BadRequest("no snapshot provided: send it as the request body")
+    return Response(data=msgspec.structs.asdict(await verifier.verify_upload(request.upload)))
+
+
 PATHS = (
     Path(
         "storage/raft/snapshot",
@@ -62,5 +72,15 @@ PATHS = (
         where=Where.OWN,
         help="Restore a snapshot that was taken under different keys.",
         description="Afterwards every node is sealed, until it is opened with the keys of the snapshot.",
+    ),
+    Path(
+        "storage/raft/snapshot-verify",
+        update=verify_snapshot,
+        where=Where.OWN,
+        help="Check that a snapshot can be restored.",
+        description=(
+            "Any node decrypts the archive in the request body and checks its contents, without changing the "
+            "cluster. The response has a result (good, bad or not_verified), its reason, and counts."
+        ),
     ),
 )

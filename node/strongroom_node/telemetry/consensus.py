@@ -98,8 +98,10 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
         if schedule is None:
             continue
         labels = (("snapshot_config_name", name),)
-        if ended := int(schedules.get_status(name).ended):
-            yield MetricReading("autosnapshots.last.success.time", ended, labels)
+        status = schedules.get_status(name)
+        if status.ended:
+            yield MetricReading("autosnapshots.last.success.time", int(status.ended), labels)
+            yield MetricReading("autosnapshots.last.verified.time", int(status.passed), labels)
         if name not in schedules.usage:
             continue
         count, size = schedules.usage[name]

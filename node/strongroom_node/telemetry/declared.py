@@ -41,6 +41,12 @@ DECLARED: Final = (
         "autosnapshots.last.success.time", "gauge", "Unix time of the last automatic snapshot", (_SCHEDULE,)
     ),
     MetricDeclaration(
+        "autosnapshots.last.verified.time",
+        "gauge",
+        "Unix time at which an automatic snapshot last passed verification; 0 if none has",
+        (_SCHEDULE,),
+    ),
+    MetricDeclaration(
         "autosnapshots.percent.maxspace.used", "gauge", "Percentage of local_max_space in use", (_SCHEDULE,)
     ),
     MetricDeclaration("autosnapshots.rotate.duration", "summary", "Milliseconds to delete old snapshots", (_SCHEDULE,)),
@@ -54,6 +60,12 @@ DECLARED: Final = (
     ),
     MetricDeclaration(
         "autosnapshots.total.snapshot.size", "gauge", "Total bytes of the retained snapshots", (_SCHEDULE,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.verifications",
+        "counter",
+        "Verifications of automatic snapshots: good, bad or not_verified",
+        ("result", _SCHEDULE),
     ),
     MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
     MetricDeclaration(

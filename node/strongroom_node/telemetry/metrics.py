@@ -164,6 +164,10 @@ class Metrics:
         """Count a snapshot that the schedule `name` could not save."""
         self.counter("autosnapshots.save.errors", snapshot_config_name=name).add()
 
+    def snapshot_verified(self, name: str, result: str) -> None:
+        """Count a verification of a snapshot of the schedule `name`."""
+        self.counter("autosnapshots.verifications", result=result, snapshot_config_name=name).add()
+
     def snapshots_rotated(self, name: str, seconds: float) -> None:
         """Count a deletion of old snapshots by the schedule `name`."""
         self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)

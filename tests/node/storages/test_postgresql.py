@@ -46,6 +46,9 @@ def test_three_nodes_over_one_database(tmp_path, postgres):
         schedule = {"interval": "24h", "retain": 1, **place}
         cluster.root(first, "POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         cluster.wait(lambda: all(shows_backup(cluster, node) for node in cluster), "every node tells of the backup")
+        status_path = "sys/storage/raft/snapshot-auto/status/daily"
+        cluster.wait(lambda: cluster.root(first, "GET", status_path).data["verified_result"], "the backup is verified")
+        assert cluster.root(first, "GET", status_path).data["verified_result"] == "good"
         # The active node is gone without a word, and all copies too.
         cluster.kill(first)
         began = time.monotonic()

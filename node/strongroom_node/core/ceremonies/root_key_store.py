@@ -231,6 +231,16 @@ class RootKeyStore:
             except SealUnavailable as error:
                 raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
 
+    async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
+        """Return the root key of a snapshot. Raises UnwrapFailed, SealUnavailable or SealRefused.
+
+        A node does not retain a Shamir seal's unseal key, so under that seal this returns the current root key.
+        """
+        self.barrier.require_unsealed()
+        if seal_type != self.seal.kind:
+            raise UnwrapFailed(f'the snapshot is sealed with "{seal_type}", and this node with "{self.seal.kind}"')
+        return await _unwrap_key(wrapped, _ROOT, self.seal) if self.seal.stores_keys else self.barrier.keys.root_key()
+
     async def authenticate(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
         if not self.active_seal.stores_keys:

@@ -11,6 +11,7 @@ from strongroom_node.ha.gateway import Gateway
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
@@ -39,6 +40,11 @@ class SnapshotServices(Protocol):
     @property
     def auto_snapshots(self) -> AutoSnapshots:
         """Return the scheduler of automated snapshots."""
+        ...
+
+    @property
+    def verifier(self) -> SnapshotVerifier:
+        """Return the component that verifies uploaded snapshots."""
         ...
 
     @property

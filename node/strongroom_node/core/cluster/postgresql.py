@@ -32,6 +32,7 @@ from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
@@ -83,7 +84,11 @@ class PostgresqlBackend:
         )
         self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
         folders = AllowedDirectories(store.folder, config.snapshot_dirs)
-        self.auto_snapshots = AutoSnapshots(store.barrier, self.snapshots, folders, lambda: parts.metrics, core.now)
+        self.verifier = SnapshotVerifier(store.folder, "upload", core.keeper.key_store)
+        auto_verifier = SnapshotVerifier(store.folder, "auto", core.keeper.key_store)
+        self.auto_snapshots = AutoSnapshots(
+            store.barrier, self.snapshots, auto_verifier, folders, lambda: parts.metrics, core.now
+        )
         self.restorer = SnapshotRestorer(store, store.restoration, self, core.keeper.key_store, self.get_active_address)
         self.is_frozen = False
         self.peers = self.archives = self.drill_cluster = self

@@ -37,6 +37,10 @@ class JoinSealInfo(Protocol):
         """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
         ...
 
+    async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
+        """Return a snapshot's root key; under a Shamir seal, the node's own. Raises SealError."""
+        ...
+
     async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
         """Raise BadRequest if the seal evidently could not unseal a store with these records."""
         ...

@@ -1,4 +1,4 @@
-"""Automated snapshots: the active node saves them on a schedule and deletes the oldest ones."""
+"""Automated snapshots: the active node saves them on a schedule, verifies them, and deletes the oldest ones."""
 
 import asyncio
 import contextlib
@@ -24,6 +24,8 @@ from strongroom_node.ha.snapshots.directory import (
     SnapshotFile,
 )
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
+from strongroom_node.ha.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
+from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError
@@ -71,7 +73,11 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
 
 
 class ScheduleStatus(Struct, frozen=True, kw_only=True):
-    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never."""
+    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
+
+    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished. `passed` is
+    when a snapshot last passed.
+    """
 
     errors: int = 0
     tried: float = 0.0
@@ -79,6 +85,15 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     ended: float = 0.0
     error: str = ""
     url: str = ""
+    verified: float = 0.0
+    verified_result: str = ""
+    verified_error: str = ""
+    passed: float = 0.0
+
+    @property
+    def is_unverified(self) -> bool:
+        """Return whether the latest snapshot still awaits its verification."""
+        return bool(self.url) and not self.verified_result
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +123,10 @@ class SnapshotObserver(Protocol):
         """Record a failed snapshot."""
         ...
 
+    def snapshot_verified(self, name: str, result: str) -> None:
+        """Record the result of a verification."""
+        ...
+
     def snapshots_rotated(self, name: str, seconds: float) -> None:
         """Record the deletion of a schedule's old snapshots."""
         ...
@@ -120,6 +139,7 @@ class AutoSnapshots:
         self,
         barrier: Barrier,
         snapshots: SnapshotStreamer,
+        verifier: SnapshotVerifier,
         folders: AllowedDirectories,
         observer: Callable[[], SnapshotObserver],
         now: Callable[[], float],
@@ -127,6 +147,7 @@ class AutoSnapshots:
         self._schedules = barrier.view("core/raft/snapshot-auto/")
         self._outcomes = barrier.view("core/raft/snapshot-status/")
         self._snapshots = snapshots
+        self._verifier = verifier
         self._folders = folders
         self._observer = observer
         self._now = now
@@ -151,7 +172,11 @@ class AutoSnapshots:
         """Return the status of a schedule's latest attempts."""
         written = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
         known = self._unwritten.get(name)
-        return known if known is not None and known.tried > written.tried else written
+        return (
+            known
+            if known is not None and (known.tried, known.verified) > (written.tried, written.verified)
+            else written
+        )
 
     def get_attempt(self, name: str) -> SnapshotAttempt | None:
         """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
@@ -190,7 +215,7 @@ class AutoSnapshots:
     # Background task on the active node
 
     async def run(self) -> None:
-        """Save the snapshots that are due, one at a time, until cancelled."""
+        """Save the snapshots that are due, and verify them while none is due, one at a time, until cancelled."""
         while True:
             self._changed.clear()
             now = self._now()
@@ -200,6 +225,9 @@ class AutoSnapshots:
             )
             if due and due[0][0] <= now:
                 await self.take_snapshot(due[0][1])
+                continue
+            if unverified := [name for _, name in due if self.get_status(name).is_unverified]:
+                await self.verify_snapshot(unverified[0])
                 continue
             pause = min(due[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if due else POLL_INTERVAL_SECONDS_MAX
             with contextlib.suppress(TimeoutError):
@@ -237,8 +265,43 @@ class AutoSnapshots:
         self._observer().snapshot_saved(name, time.monotonic() - clock, size)
         await self._rotate(name, schedule)
         await self._record_outcome(
-            name, ScheduleStatus(tried=started, started=started, ended=self._now(), url=f"file://{path}")
+            name,
+            ScheduleStatus(
+                tried=started, started=started, ended=self._now(), url=f"file://{path}", passed=before.passed
+            ),
         )
+
+    async def verify_snapshot(self, name: str) -> None:
+        """Verify a schedule's latest snapshot as it is on disk, and record the result."""
+        schedule, status = self.get_schedule(name), self.get_status(name)
+        if schedule is None:
+            return
+        try:
+            with await self._worker.run(SnapshotDirectory, self._folders.resolve(schedule.path_prefix)) as folder:
+                file = await self._worker.run(folder.open_snapshot, status.url.rpartition("/")[2])
+            with file:
+                verdict = await self._verifier.verify_file(file.fileno())
+        except (OSError, DirectoryNotAllowed) as error:
+            message = f"the file cannot be opened on the active node; another node may have saved it: {error}"
+            verdict = Verdict().with_failure(VerificationFailed(FailureReason.IO_ERROR, message))
+        now = self._now()
+        if verdict.result == GOOD:
+            _log.info("automatic snapshot verified", schedule=name, records=verdict.records)
+        else:
+            _log.error(
+                "automatic snapshot failed verification", schedule=name, result=verdict.result, reason=verdict.error
+            )
+        self._observer().snapshot_verified(name, verdict.result)
+        if self.get_status(name) != status:  # the schedule was deleted and created again
+            return
+        verified = replace(
+            status,
+            verified=now,
+            verified_result=verdict.result,
+            verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
+            passed=now if verdict.result == GOOD else status.passed,
+        )
+        await self._record_outcome(name, verified)
 
     async def _record_outcome(self, name: str, outcome: ScheduleStatus) -> None:
         with self._outcomes.transaction() as tx:

@@ -9,7 +9,7 @@ import re
 import stat
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import Final, Self
+from typing import BinaryIO, Final, Self
 
 from strongroom_storage.files import open_subdirectory
 
@@ -129,6 +129,11 @@ class SnapshotDirectory:
         os.fsync(self._file)
         os.rename(draft, name, src_dir_fd=self._handle, dst_dir_fd=self._handle)
         os.fsync(self._handle)
+
+    def open_snapshot(self, name: str) -> BinaryIO:
+        """Open a file for reading, without following a link or waiting for a FIFO. Raises OSError."""
+        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+        return os.fdopen(os.open(name, flags, dir_fd=self._handle), "rb")
 
     def delete(self, name: str) -> None:
         """Delete a file if it exists."""

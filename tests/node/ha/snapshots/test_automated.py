@@ -2,6 +2,7 @@
 
 import asyncio
 import tarfile
+from types import SimpleNamespace
 
 import pytest
 from support.raft_node import Body, running_raft_node
@@ -9,6 +10,7 @@ from support.raft_node import Body, running_raft_node
 from strongroom_cluster.raft.restore import staging
 from strongroom_node.ha.snapshots import automated as module
 from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule, compute_next_start
+from strongroom_node.ha.snapshots.verdict import Verdict
 from strongroom_node.sdk.errors import BadRequest, NotFound, PolicyDenied
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
@@ -17,6 +19,10 @@ AUTO = "sys/storage/raft/snapshot-auto"
 LOCAL = {
     "interval": "1h", "retain": 3, "path_prefix": "daily", "storage_type": "local", "local_max_space": 10_000_000,
 }  # fmt: skip
+
+
+async def accept_snapshot(_descriptor):
+    return Verdict()
 
 
 @pytest.fixture
@@ -29,6 +35,7 @@ async def node(tmp_path):
         await made.core.duties.stop()  # a test says when it is time
         made.clock = made.core.now()
         made.auto._now = lambda: made.clock
+        made.auto._verifier = SimpleNamespace(verify_file=accept_snapshot)  # test_verifier.py has the real one
         yield made
 
 

@@ -162,7 +162,7 @@ async def test_a_disk_that_gets_full_meanwhile_ends_it(node, archive, monkeypatc
     usage[:] = [free]  # enough for the upload, not for what it becomes
     error = await node.refusal("update", SNAPSHOT, upload=Body(archive))
     assert isinstance(error, Unavailable)
-    assert "nothing was changed" in error.messages[0]
+    assert "nothing has changed" in error.messages[0]
     monkeypatch.undo()
     assert leftovers(node) == []
     assert await node.get("k") == "later"

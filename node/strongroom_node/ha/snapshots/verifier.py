@@ -1,0 +1,177 @@
+"""Verify snapshots in a separate process, so that requests do not wait for it and a crash cannot stop the node.
+
+The process gets the archive as its standard input, and exchanges JSON lines with the node over a socket pair. It sends
+the snapshot's wrapped root key, receives the unwrapped key, and sends its verdict. It has no access to the seal, and
+the root key is never in an argument, a variable or a file.
+"""
+
+import asyncio
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from strongroom_cluster.raft.restore import staging
+from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.snapshots.restorer import UPLOAD_BYTES_MAX
+from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.sdk.errors import RequestTooLarge, Unavailable
+from strongroom_node.sdk.request import Upload
+from strongroom_storage.errors import BarrierSealed, NotActive
+from strongroom_storage.seal.errors import SealError, UnwrapFailed
+
+TIMEOUT_SECONDS: Final = 3600.0
+"""Enough for a hundred million secrets."""
+
+_MESSAGE_BYTES_MAX: Final = 4 << 20  # the largest record, in base64
+# The node's environment may hold the seal's key or credentials, so only what the interpreter needs is passed on.
+_INHERITED_VARIABLES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
+_SHAMIR: Final = "shamir"
+
+
+class KeyRequest(Struct, frozen=True):
+    """The process's request to unwrap a snapshot's root key."""
+
+    seal_type: str
+    wrapped: bytes
+
+
+class KeyResponse(Struct, frozen=True, kw_only=True):
+    """The root key, or why there is none. With `is_assumed`, it is the node's own key, which may not fit."""
+
+    root_key: bytes = b""
+    is_assumed: bool = False
+    reason: FailureReason | None = None
+    error: str = ""
+
+    def __repr__(self) -> str:
+        """Omit the key."""
+        return "<KeyResponse>"
+
+
+class VerifierMessage(Struct, frozen=True, kw_only=True):
+    """A message from the process: at most one key request, and then the verdict."""
+
+    key_request: KeyRequest | None = None
+    verdict: Verdict | None = None
+
+
+def encode_line(message: VerifierMessage | KeyResponse) -> bytes:
+    """Encode a message as one line."""
+    return msgspec.json.encode(message) + b"\n"
+
+
+@contextmanager
+def translate_seal_errors(seal_type: str) -> Iterator[None]:
+    """Raise VerificationFailed for a seal's error, distinguishing a wrong key from a seal that cannot be used now."""
+    try:
+        yield
+    except UnwrapFailed as error:
+        subject = "these unseal keys" if seal_type == _SHAMIR else "this seal"
+        message = f"the snapshot's root key cannot be decrypted with {subject}: {error}"
+        raise VerificationFailed(FailureReason.WRONG_KEY, message) from error
+    except (SealError, BarrierSealed, NotActive) as error:
+        raise VerificationFailed(FailureReason.SEAL_UNAVAILABLE, f"the seal is unavailable: {error}") from error
+
+
+class SnapshotVerifier:
+    """Verifies one snapshot at a time. `name` identifies its scratch directory below the node's `storage`."""
+
+    def __init__(self, storage: Path, name: str, keys: JoinSealInfo) -> None:
+        self._scratch = storage.absolute() / staging.STAGED_DIRECTORY / f"verify-{name}"
+        self._keys = keys
+        self._is_busy = False
+        shutil.rmtree(self._scratch, ignore_errors=True)  # left by a crash
+
+    async def verify_file(self, descriptor: int) -> Verdict:
+        """Verify the archive that a file descriptor reads. Raises Unavailable during another verification."""
+        if self._is_busy:
+            raise Unavailable("another snapshot is being verified on this node; try again later")
+        self._is_busy = True
+        try:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                return await self._run_process(descriptor)
+        except (OSError, msgspec.DecodeError) as error:  # includes the timeout
+            message = f"the verification process failed or timed out: {type(error).__name__}"
+            return Verdict().with_failure(VerificationFailed(FailureReason.INTERRUPTED, message))
+        finally:
+            try:
+                await asyncio.to_thread(shutil.rmtree, self._scratch, ignore_errors=True)  # left if it was killed
+            finally:
+                self._is_busy = False
+
+    async def verify_upload(self, upload: Upload) -> Verdict:
+        """Verify an archive while it is uploaded. Raises Unavailable, RequestTooLarge or the upload's error."""
+        if self._is_busy:  # before the body is read
+            raise Unavailable("another snapshot is being verified on this node; try again later")
+        sender, receiver = socket.socketpair()
+        verifying = asyncio.create_task(self.verify_file(receiver.fileno()))
+        verifying.add_done_callback(lambda _task: receiver.close())  # ends a send that nothing reads any more
+        try:
+            await _send_upload(upload, sender)
+            return await verifying
+        finally:
+            sender.close()
+            verifying.cancel()
+            await asyncio.gather(verifying, return_exceptions=True)
+
+    async def _run_process(self, archive: int) -> Verdict:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            reader, writer = await asyncio.open_unix_connection(sock=ours, limit=_MESSAGE_BYTES_MAX)
+            try:
+                process = self._start_process(archive, theirs)
+            except OSError:
+                writer.close()
+                raise
+        try:
+            while line := await reader.readline():
+                message = msgspec.json.decode(line, type=VerifierMessage)
+                if message.verdict is not None:
+                    return message.verdict
+                if message.key_request is not None:
+                    writer.write(encode_line(await self._unwrap_key(message.key_request)))
+            raise ChildProcessError
+        finally:
+            process.kill()
+            writer.close()
+            await asyncio.to_thread(process.wait)
+
+    def _start_process(self, archive: int, channel: socket.socket) -> "subprocess.Popen[bytes]":
+        return subprocess.Popen(  # noqa: S603  -- this interpreter, a constant, the node's directory and a number
+            (sys.executable, "-P", "-m", "strongroom_node.verification", self._scratch, str(staging.SPARE_BYTES)),
+            stdin=archive,
+            stdout=channel.fileno(),
+            stderr=subprocess.DEVNULL,  # a traceback could quote a record
+            env={name: value for name, value in os.environ.items() if name.startswith(_INHERITED_VARIABLES)},
+        )
+
+    async def _unwrap_key(self, request: KeyRequest) -> KeyResponse:
+        try:
+            with translate_seal_errors(request.seal_type):
+                root_key = await self._keys.unwrap_snapshot_key(request.seal_type, request.wrapped)
+        except VerificationFailed as failure:
+            return KeyResponse(reason=failure.reason, error=str(failure))
+        return KeyResponse(root_key=root_key, is_assumed=request.seal_type == _SHAMIR)
+
+
+async def _send_upload(upload: Upload, sender: socket.socket) -> None:
+    """Pass the body on. After an early verdict, discard the rest: a client reads no response while it is sending."""
+    sender.setblocking(False)
+    loop, size = asyncio.get_running_loop(), 0
+    async for data in upload:
+        size += len(data)
+        if size > UPLOAD_BYTES_MAX:
+            raise RequestTooLarge(f"the snapshot is larger than the {UPLOAD_BYTES_MAX} bytes that are allowed")
+        with suppress(ConnectionError):
+            await loop.sock_sendall(sender, data)
+    with suppress(OSError):
+        sender.shutdown(socket.SHUT_WR)

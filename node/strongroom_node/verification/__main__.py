@@ -1,0 +1,58 @@
+"""`python -m strongroom_node.verification SCRATCH SPARE_BYTES`: the process in which a node verifies a snapshot.
+
+Standard input is the archive, and standard output is a socket to the node. `ha/snapshots/verifier.py` defines the
+messages.
+"""
+
+import os
+import socket
+import sys
+from contextlib import suppress
+from functools import partial
+from io import BufferedRWPair
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from strongroom_node.ha.snapshots.verdict import FailureReason, VerificationFailed
+from strongroom_node.ha.snapshots.verifier import KeyRequest, KeyResponse, VerifierMessage, encode_line
+from strongroom_node.server import hardening
+from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
+from strongroom_storage.errors import RootKeyInvalid
+
+_NICENESS: Final = 5  # the node's requests come first
+
+
+def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRootKey) -> bytes:
+    with suppress(hardening.MemoryLockFailed):  # it succeeds wherever it does for the node
+        hardening.lock_memory()
+        hardening.unlock_files(scratch)
+    channel.write(encode_line(VerifierMessage(key_request=KeyRequest(stored.seal_type, stored.wrapped))))
+    channel.flush()
+    response = msgspec.json.decode(channel.readline(), type=KeyResponse)
+    if response.reason is not None:
+        raise VerificationFailed(response.reason, response.error)
+    if response.is_assumed:
+        try:
+            stored.barrier.unseal(response.root_key)
+        except RootKeyInvalid as error:
+            message = "the snapshot is from another cluster or from before a rekey: verify it with its unseal keys"
+            raise VerificationFailed(FailureReason.KEY_REQUIRED, message) from error
+    return response.root_key
+
+
+def main(scratch: Path, spare_bytes: int) -> None:
+    """Verify the archive on standard input, and send the verdict to the node."""
+    hardening.disable_core_dumps()
+    hardening.exit_with_parent()
+    os.nice(_NICENESS)
+    with socket.socket(fileno=os.dup(sys.stdout.fileno())) as node, node.makefile("rwb") as channel:
+        os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # a log line must not end up among the messages
+        unwrap = partial(_request_root_key, channel, scratch)
+        options = VerificationOptions(scratch=scratch, spare_bytes=spare_bytes, unwrap=unwrap)
+        channel.write(encode_line(VerifierMessage(verdict=verify_snapshot(sys.stdin.buffer, options))))
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), int(sys.argv[2]))

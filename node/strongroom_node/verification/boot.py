@@ -1,0 +1,114 @@
+"""The boot check: start every mount over the scratch store, and read a sample through the engines' own handlers.
+
+This is deliberately not a server. A server would revoke the snapshot's expired leases and rotate its passwords in the
+real databases, and write to the real audit devices. Here no background task runs, and nothing can be written.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any, Final, NoReturn
+
+from strongroom_node.audit.manager import AuditManager
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.core.components import Components, build_components
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.host import HostServices
+from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.settings import ClusterSettings
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import NotActive
+
+SAMPLE_ENTRIES: Final = 20
+"""Entries read per collection, such as a mount's roles, so that the check's duration does not grow with the data."""
+
+_BUILTIN_TYPES: Final = frozenset({"identity", "token", *engine_registry.BUILTIN, *auth_registry.BUILTIN})
+
+
+def boot_mounts(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
+    """Parse every policy, start every mount and read from it. Raises VerificationFailed."""
+    asyncio.run(_boot(barrier, verdict, on_progress))
+
+
+async def _reject_as_standby(*_arguments: object) -> NoReturn:
+    raise NotActive("a snapshot is read-only")
+
+
+async def _boot(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
+    host, config = HostServices(), CoreConfig()
+    audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_rules).broker
+    parts = build_components(
+        barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_as_standby
+    )
+    step = "a policy"
+    try:
+        for name in parts.policies.list_names():
+            for policy in parts.policies.load_policies((name,)):
+                policy.parse()
+        mounts = [mount for mount in parts.mounts.all().values() if not mount.tainted and mount.type != "system"]
+        for mount in mounts:
+            on_progress("Starting mounts", verdict.booted_mounts / len(mounts))
+            step = f'a mount of type "{mount.type}"'
+            verdict.boot_reads += await _sample_mount(parts, mount)
+            verdict.booted_mounts += 1
+    except Exception as error:  # engines may raise anything, and their messages may hold names
+        raise VerificationFailed(FailureReason.BOOT_FAILED, f"{step} cannot be read: {type(error).__name__}") from error
+    finally:
+        await parts.router.close()
+        parts.close()
+
+
+async def _sample_mount(parts: Components, mount: Mount) -> int:
+    """Start a mount, read its settings and a sample of each collection, and return the number of reads."""
+    route = parts.router.get_route(mount)
+    if mount.type not in _BUILTIN_TYPES or mount.type == "cubbyhole":
+        return 0  # a plugin's reads may reach an external system, and a cubbyhole needs its token
+    reads = 0
+    for path in route.table.paths:
+        literal, _, rest = path.pattern.partition("{")
+        if path.setting and not rest:
+            reads += await _send_request(route, Operation.READ, literal) is not None
+        if path.list is not None and (not rest or (rest.endswith("*}") and "{" not in rest)):
+            reads += await _sample_collection(route, literal.rstrip("/") + "/" if literal else "")
+    return reads
+
+
+async def _sample_collection(route: Route, collection: str) -> int:
+    """List a collection depth first, read its first entries, and return the number of reads."""
+    reads, entries, pending = 0, 0, [""]
+    while pending and entries < SAMPLE_ENTRIES:
+        name = pending.pop()
+        if not name or name.endswith("/"):
+            listing = await _send_request(route, Operation.LIST, collection + name) or {}
+            pending += [name + key for key in listing.get("keys", ())[:SAMPLE_ENTRIES] if key]
+            continue
+        entries += 1
+        reads += await _send_request(route, Operation.READ, collection + name) is not None
+        if route.mount.type == "kv" and collection == "metadata/":
+            reads += await _send_request(route, Operation.READ, f"data/{name}") is not None
+    return reads
+
+
+async def _send_request(route: Route, operation: Operation, relative: str) -> dict[str, Any] | None:
+    """Call a handler that has no side effects. Return its data, or None if there is nothing to read."""
+    matched = route.match(relative, operation)
+    if matched is None:
+        return None
+    declaration, captures = matched
+    handler = declaration.handlers.get(operation)
+    if handler is None or declaration.side_effects:
+        return None
+    request = Request(operation, route.mount.path + relative, {}, id="verify", query={})
+    request.declaration, request.fields, request.page_limit = declaration, dict(captures), SAMPLE_ENTRIES
+    if operation is Operation.LIST:
+        request.fields["limit"] = SAMPLE_ENTRIES
+    try:
+        response = await handler(route.engine, request)
+    except (BadRequest, NotFound, NotActive):  # not configured, deleted, or in need of a write such as a KV upgrade
+        return None
+    return None if response is None else response.data

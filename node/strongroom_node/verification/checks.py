@@ -1,0 +1,177 @@
+"""The checks of a snapshot, in order: checksums, keys, MAC, records, KV versions, mount types and, optionally, boot."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import BinaryIO, Final
+
+import msgspec
+
+from strongroom_cluster.archive.layout import ArchiveContents, is_sealed_by
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, SEAL_CONFIG_PATH
+from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, VERSIONS, build_data_key
+from strongroom_node.engines.kv.record import decode_secret
+from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.tokens.ttl import TTLLimits
+from strongroom_node.verification.boot import boot_mounts
+from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
+from strongroom_storage import codec
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import RESERVED, is_bootstrap
+from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
+
+_PROGRESS_RECORDS: Final = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRootKey:
+    """A snapshot's seal type and wrapped root key, and its barrier, which is still sealed."""
+
+    seal_type: str
+    wrapped: bytes
+    barrier: Barrier
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerificationOptions:
+    """Where and how to verify a snapshot.
+
+    `scratch` is a directory that does not exist yet, on a disk where `spare_bytes` must stay free. `unwrap` returns the
+    root key or raises VerificationFailed. `on_progress` receives a phase and its completed fraction.
+    """
+
+    scratch: Path
+    spare_bytes: int
+    unwrap: Callable[[StoredRootKey], bytes]
+    boot: bool = False
+    archive_bytes: int = 0
+    on_progress: Callable[[str, float], None] = lambda _phase, _fraction: None
+
+
+def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
+    """Read an archive once and run the checks, up to the first that fails. Blocks, and needs no event loop."""
+    verdict = Verdict()
+    size = max(options.archive_bytes, 1)
+    try:
+        with open_scratch_store(options.scratch, options.spare_bytes) as store:
+            contents = store.load(archive, lambda done: options.on_progress("Reading", done / size))
+            verdict.index = contents.index
+            _unseal(store.barrier, contents, options.unwrap)
+            _decrypt_records(store, verdict, options.on_progress)
+            mounts = _load_mounts(store.barrier)
+            _check_secrets(store, mounts, verdict, options.on_progress)
+            _check_mount_types(mounts, verdict)
+            if options.boot:
+                boot_mounts(store.barrier, verdict, options.on_progress)
+    except VerificationFailed as failure:
+        return verdict.with_failure(failure)
+    return verdict
+
+
+def _unseal(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:
+    """Unseal the scratch store, and authenticate the checksums with its root key."""
+    stored = _read_stored_root_key(barrier)
+    try:
+        root_key = unwrap(stored)
+        barrier.unseal(root_key)
+    except RootKeyInvalid as error:
+        raise VerificationFailed(FailureReason.WRONG_KEY, "the root key does not decrypt the keyring") from error
+    except (BarrierUninitialized, FrameInvalid, StoreCorrupt) as error:
+        raise VerificationFailed(FailureReason.CORRUPT, f"the snapshot cannot be unsealed: {error}") from error
+    if not is_sealed_by(root_key, contents.sums, contents.sealed):
+        message = "the snapshot was modified without its keys: the MAC of its checksums is invalid"
+        raise VerificationFailed(FailureReason.MODIFIED, message)
+
+
+def _read_stored_root_key(barrier: Barrier) -> StoredRootKey:
+    try:
+        config, wrapped = codec.unpack(barrier.get_plain(SEAL_CONFIG_PATH) or b""), barrier.get_plain(ROOT_KEY_PATH)
+    except (CodecInvalid, FrameInvalid):
+        config = wrapped = None
+    seal_type = config.get("type") if isinstance(config, dict) else None
+    if not isinstance(seal_type, str) or not seal_type.isprintable() or wrapped is None:
+        raise VerificationFailed(FailureReason.CORRUPT, "the snapshot has no valid seal configuration")
+    if not barrier.keyring.is_initialized:
+        raise VerificationFailed(FailureReason.CORRUPT, "the snapshot has no keyring")
+    return StoredRootKey(seal_type[:64], wrapped, barrier)
+
+
+def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
+    decrypt = store.barrier.open
+    for position, (key, record) in enumerate(store.scan()):
+        if not position % _PROGRESS_RECORDS:
+            on_progress("Decrypting", position / store.record_count)
+        if key.startswith(RESERVED) or is_bootstrap(key):
+            continue
+        verdict.records += 1
+        try:
+            decrypt(key, record)
+        except FrameInvalid:
+            verdict.unreadable_records += 1
+    if verdict.unreadable_records:
+        message = f"{verdict.unreadable_records:,} of {verdict.records:,} records cannot be decrypted"
+        raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, message)
+
+
+def _load_mounts(barrier: Barrier) -> list[Mount]:
+    """Return the mounts, except those that were being disabled, whose data is partly deleted."""
+    try:
+        return [mount for mount in MountTable(barrier, TTLLimits(0, 0)).all().values() if not mount.tainted]
+    except msgspec.DecodeError as error:
+        raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, "the mount table cannot be decoded") from error
+
+
+def _check_secrets(
+    store: ScratchStore, mounts: list[Mount], verdict: Verdict, on_progress: Callable[[str, float], None]
+) -> None:
+    """Count the KV secrets, and check that every version that is not destroyed has its data.
+
+    A lookup per version would read the whole store in random order. Two sequential scans instead sum the hashes of the
+    expected and of the stored keys, and only a mount whose sums differ needs the lookups.
+    """
+    for prefix in (mount.storage_prefix for mount in mounts if mount.type == "kv" and not mount.is_auth):
+        verdict.secrets += sum(1 for _ in store.scan((prefix + UNVERSIONED).encode()))
+        expected_sum = 0
+        for keys in _iter_data_keys(store, prefix):
+            verdict.secrets += 1
+            verdict.versions += len(keys)
+            expected_sum += sum(map(hash, keys))
+            if not verdict.secrets % _PROGRESS_RECORDS:
+                on_progress("Checking versions", (verdict.secrets + verdict.versions) / store.record_count)
+        if expected_sum != sum(hash(key) for key, _ in store.scan((prefix + VERSIONS).encode())):
+            verdict.versions_without_data += sum(
+                store.backend.get(key) is None for keys in _iter_data_keys(store, prefix) for key in keys
+            )
+    if verdict.versions_without_data:
+        message = f"{verdict.versions_without_data:,} of {verdict.versions:,} KV versions have no data"
+        raise VerificationFailed(FailureReason.MISSING_DATA, message)
+
+
+def _iter_data_keys(store: ScratchStore, prefix: str) -> Iterator[list[bytes]]:
+    """Yield, for each versioned secret of a mount, the storage keys of the data that it must have."""
+    for key, record in store.scan((prefix + METADATA).encode()):
+        try:
+            secret = decode_secret(store.barrier.open(key, record))
+        except msgspec.DecodeError as error:
+            message = "the metadata of a KV secret cannot be decoded"
+            raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, message) from error
+        yield [
+            (prefix + build_data_key(secret, number)).encode()
+            for number, version in enumerate(secret.versions, secret.first_version)
+            if not version.destroyed
+        ]
+
+
+def _check_mount_types(mounts: list[Mount], verdict: Verdict) -> None:
+    engines = {"identity", "system", *engine_registry.BUILTIN, *entry_points(group="strongroom.engines").names}
+    auth_methods = {"token", *auth_registry.BUILTIN, *entry_points(group="strongroom.auth").names}
+    verdict.mounts = len(mounts)
+    verdict.unknown_mounts = sum(mount.type not in (auth_methods if mount.is_auth else engines) for mount in mounts)
+    if verdict.unknown_mounts:
+        message = f"{verdict.unknown_mounts:,} of {verdict.mounts:,} mounts have a type that is not installed here"
+        raise VerificationFailed(FailureReason.UNKNOWN_MOUNT_TYPE, message)

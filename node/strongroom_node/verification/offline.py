@@ -1,0 +1,116 @@
+"""Verification without a server, for the CLI: the root key comes from a configured seal or from key shares."""
+
+import asyncio
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import redirect_stdout
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import msgspec
+
+from strongroom_node.config.load import load_seal_stanzas
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.ha.snapshots.verifier import translate_seal_errors
+from strongroom_node.seals.shamir import ShamirSeal
+from strongroom_node.server import hardening
+from strongroom_node.server.seals import create_seals
+from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
+from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid
+from strongroom_storage.seal.protocol import Seal
+from strongroom_storage.seal.shares import KEY_BYTES, SHARE_BYTES_MAX, combine_shares, decode_share
+
+SPARE_BYTES: Final = 64 << 20
+"""Space that stays free for other users of the temporary directory."""
+
+ShareReader = Callable[[int, int], str]
+"""Returns a key share, given its number and the threshold, or "" if there are no more."""
+
+
+def verify_file(
+    archive: BinaryIO,
+    *,
+    config_paths: Sequence[str],
+    environ: Mapping[str, str],
+    read_share: ShareReader,
+    on_progress: Callable[[str, float], None],
+    boot: bool,
+) -> dict[str, Any]:
+    """Verify an open snapshot file, and return the verdict's fields. Raises ValueError for an invalid configuration."""
+    hardening.disable_core_dumps()
+    with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the verdict
+        seals = _create_configured_seals(config_paths, environ) if config_paths else None
+        try:
+            folder = tempfile.TemporaryDirectory(prefix="strongroom-verify-", dir=environ.get("TMPDIR") or None)
+        except OSError as error:
+            message = f"cannot create a temporary directory: {error.strerror}; set TMPDIR"
+            return msgspec.structs.asdict(Verdict().with_failure(VerificationFailed(FailureReason.IO_ERROR, message)))
+        with folder:
+            options = VerificationOptions(
+                scratch=Path(folder.name) / "store",
+                spare_bytes=SPARE_BYTES,
+                unwrap=partial(_unwrap_root_key, seals, read_share),
+                boot=boot,
+                archive_bytes=os.fstat(archive.fileno()).st_size,
+                on_progress=on_progress,
+            )
+            return msgspec.structs.asdict(verify_snapshot(archive, options))
+
+
+def _create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -> tuple[Seal, Seal | None]:
+    try:
+        return create_seals(load_seal_stanzas(paths, environ), Metrics())
+    except (ConfigInvalid, SealConfigInvalid) as error:
+        raise ValueError(str(error)) from error
+
+
+def _unwrap_root_key(seals: tuple[Seal, Seal | None] | None, read_share: ShareReader, stored: StoredRootKey) -> bytes:
+    """Unwrap the root key as a starting server would, including with the disabled seal of a migration."""
+    is_shamir = stored.seal_type == ShamirSeal.kind
+    if seals is None and not is_shamir:
+        message = f'the snapshot is sealed with "{stored.seal_type}", and recovery keys cannot decrypt it: use -config'
+        raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
+    keys = RootKeyStore(stored.barrier, *(seals or (ShamirSeal(), None)))
+    if keys.active_seal.kind != stored.seal_type:
+        message = f'the snapshot is sealed with "{stored.seal_type}", but the configured seal is "{keys.seal.kind}"'
+        raise VerificationFailed(FailureReason.WRONG_KEY, message)
+    unseal_key = _collect_shares(read_share, keys.read_share_plan().threshold) if is_shamir else None
+
+    async def unwrap() -> bytes:
+        await keys.resolve_active_seal()
+        return await keys.unwrap_root_key(unseal_key)
+
+    with translate_seal_errors(stored.seal_type):
+        return asyncio.run(unwrap())
+
+
+def _collect_shares(read_share: ShareReader, threshold: int) -> bytes:
+    """Read key shares up to the threshold and combine them. Raises VerificationFailed."""
+    if threshold < 1:
+        raise VerificationFailed(FailureReason.CORRUPT, "the snapshot has no valid seal configuration")
+    shares: list[bytes] = []
+    for number in range(1, threshold + 1):
+        typed = read_share(number, threshold)
+        if not typed:
+            message = f"the snapshot needs {threshold} of its unseal keys, and {len(shares)} were provided"
+            raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
+        try:
+            share = decode_share(typed)
+        except ShareInvalid:
+            share = b""
+        if len(share) != (KEY_BYTES if threshold == 1 else SHARE_BYTES_MAX):
+            message = f"unseal key {number} is mistyped, or is not a key share of this snapshot"
+            raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
+        if share in shares:
+            raise VerificationFailed(FailureReason.KEY_REQUIRED, f"unseal key {number} was already provided")
+        shares.append(share)
+    try:
+        return combine_shares(shares, threshold)
+    except ShareInvalid as error:
+        raise VerificationFailed(FailureReason.WRONG_KEY, "the unseal keys do not belong together") from error

@@ -1,0 +1,101 @@
+"""The scratch copy of a snapshot: a temporary store that holds only ciphertext and accepts no transactions."""
+
+import errno
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO, Final, NoReturn
+
+from strongroom_cluster.archive.layout import ArchiveContents
+from strongroom_cluster.archive.tar import ArchiveInvalid
+from strongroom_cluster.archive.unpack import read_archive_records
+from strongroom_node.ha.snapshots.restorer import UPLOAD_BYTES_MAX
+from strongroom_node.ha.snapshots.verdict import FailureReason, VerificationFailed
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import NotActive, StoreCorrupt, StoreFull
+from strongroom_storage.log import Operation
+
+# Records have up to 2 MiB. Between two batches, random lookups add at most 4 MiB of mapped pages.
+_BATCH_RECORDS: Final = 64
+
+
+class _ReadOnlyLog:
+    """A write log that rejects every transaction."""
+
+    is_active = False
+
+    def admit(self) -> NoReturn:
+        raise NotActive("a snapshot is read-only")
+
+    def submit(self, _operations: Sequence[Operation], /) -> NoReturn:
+        self.admit()
+
+
+class ScratchStore:
+    """A snapshot's records, behind a barrier that starts sealed. `spare_bytes` must stay free in `folder`."""
+
+    def __init__(self, folder: Path, spare_bytes: int) -> None:
+        self._folder = folder
+        self._spare_bytes = spare_bytes
+        self._require_space()
+        self.backend = LMDBBackend(folder)
+        self.barrier = Barrier(self.backend, _ReadOnlyLog())
+        self.record_count = 0
+
+    def load(self, archive: BinaryIO, on_read: Callable[[int], None]) -> ArchiveContents:
+        """Copy an archive's records, with the validation of a restore. Raises VerificationFailed."""
+        try:
+            return read_archive_records(archive, self._append, UPLOAD_BYTES_MAX, on_read)
+        except ArchiveInvalid as error:
+            raise VerificationFailed(FailureReason.CORRUPT, str(error)) from error
+
+    def scan(self, prefix: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+        """Yield the (key, record) pairs under a prefix in key order, in bounded memory."""
+        read_batch = self.backend.scan_records(prefix)
+        while batch := read_batch(_BATCH_RECORDS):
+            if not batch[-1][0].startswith(prefix):
+                yield from (item for item in batch if item[0].startswith(prefix))
+                return
+            yield from batch
+            self.backend.trim()
+
+    def close(self) -> None:
+        """Wipe the keys and close the store."""
+        self.barrier.seal()
+        self.backend.close()
+
+    def _append(self, records: list[tuple[bytes, bytes]]) -> None:
+        self._require_space()
+        self.backend.append(records)
+        self.record_count += len(records)
+
+    def _require_space(self) -> None:
+        if shutil.disk_usage(self._folder).free < self._spare_bytes:
+            raise StoreFull(f"less than {self._spare_bytes >> 20} MiB are free")
+
+
+@contextmanager
+def open_scratch_store(folder: Path, spare_bytes: int) -> Iterator[ScratchStore]:
+    """Create a scratch store in a new directory, and delete it afterwards.
+
+    Raises VerificationFailed if the disk is full or fails, which says nothing about the snapshot.
+    """
+    try:
+        folder.mkdir(mode=0o700)
+        try:
+            store = ScratchStore(folder, spare_bytes)
+            try:
+                yield store
+            finally:
+                store.close()
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+    except (OSError, StoreFull, StoreCorrupt) as error:
+        if isinstance(error, StoreFull) or getattr(error, "errno", 0) in {errno.ENOSPC, errno.EDQUOT}:
+            message = (
+                f"not enough disk space for a temporary copy of the snapshot; {spare_bytes >> 20} MiB must stay free"
+            )
+            raise VerificationFailed(FailureReason.DISK_FULL, message) from error
+        raise VerificationFailed(FailureReason.IO_ERROR, f"cannot copy the snapshot: {error}") from error

@@ -1,0 +1,154 @@
+"""A node verifies uploaded and automatic snapshots in a separate process."""
+
+import asyncio
+import base64
+import subprocess
+from pathlib import Path
+
+import pytest
+import structlog
+from support.raft_node import Body, running_raft_node
+from support.sample_snapshot import (
+    MARKER,
+    SEAL_KEY,
+    SampleSnapshot,
+    create_sample,
+    create_static_seal,
+    fill_node,
+    save_snapshot,
+)
+
+from strongroom_cluster.raft.restore import staging
+from strongroom_node.sdk.errors import BadRequest, PolicyDenied, Unavailable
+from strongroom_node.telemetry.consensus import collect_snapshot_metrics
+
+pytestmark = pytest.mark.integration
+
+VERIFY = "sys/storage/raft/snapshot-verify"
+AUTO = "sys/storage/raft/snapshot-auto"
+SCHEDULE = {"interval": "1h", "path_prefix": "daily", "storage_type": "local", "local_max_space": 10_000_000}
+
+
+@pytest.fixture
+def processes(monkeypatch):
+    """Record each process that starts, with its options."""
+    started = []
+
+    class RecordedProcess(subprocess.Popen):
+        def __init__(self, *arguments, **options):
+            super().__init__(*arguments, **options)
+            self.options = options
+            started.append(self)
+
+    monkeypatch.setattr(subprocess, "Popen", RecordedProcess)
+    return started
+
+
+@pytest.fixture
+async def node(tmp_path):
+    async with running_raft_node(tmp_path / "n0", seal=create_static_seal()) as node:
+        await fill_node(node)
+        yield node
+        assert not list(node.store.stages.folder.iterdir())
+
+
+async def upload(node, archive, **options):
+    return (await node.ask("update", VERIFY, upload=Body(archive, **options))).data
+
+
+async def wait_until(condition):
+    async with asyncio.timeout(120):
+        while not condition():
+            await asyncio.sleep(0.02)
+
+
+async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node, tmp_path, processes, monkeypatch):
+    monkeypatch.setenv("SEAL_KEY", SEAL_KEY)
+    sample = await create_sample(tmp_path / "other")  # the same seal, but another root key
+    with structlog.testing.capture_logs() as logs:
+        verdict = await upload(node, sample.archive, step=1000)
+    assert (verdict["result"], verdict["secrets"], verdict["versions"]) == ("good", 4, 7)
+    (process,) = processes
+    assert process.returncode is not None
+    visible = repr((verdict, logs, process.args, process.options["env"]))
+    secrets = (MARKER, SEAL_KEY, sample.root_key.hex(), base64.b64encode(sample.root_key).decode())
+    assert not [secret for secret in secrets if secret in visible]
+
+
+async def test_a_verdict_before_the_end_of_the_upload_still_reads_the_whole_body(node):
+    body = Body(bytes(4 << 20))
+    verdict = (await node.ask("update", VERIFY, upload=body)).data
+    assert (verdict["result"], verdict["reason"], body.read) == ("bad", "corrupt", 64)
+
+
+async def test_a_shamir_node_verifies_its_own_snapshots_and_cannot_judge_others(tmp_path):
+    async with running_raft_node(tmp_path / "a") as first, running_raft_node(tmp_path / "b") as second:
+        archive = await save_snapshot(first)
+        assert (await upload(first, archive))["result"] == "good"
+        verdict = await upload(second, archive)
+        assert (verdict["result"], verdict["reason"]) == ("not_verified", "key_required")
+
+
+async def test_one_upload_at_a_time_and_a_killed_process_is_inconclusive(node, processes):
+    gate = asyncio.Event()
+    first = asyncio.create_task(upload(node, await save_snapshot(node), gate=gate))
+    await wait_until(lambda: processes)
+    assert isinstance(await node.refusal("update", VERIFY, upload=Body(b"x")), Unavailable)
+    processes[0].kill()
+    gate.set()
+    verdict = await first
+    assert (verdict["result"], verdict["reason"]) == ("not_verified", "interrupted")
+
+
+async def test_a_cancelled_request_ends_the_process(node, processes):
+    request = asyncio.create_task(upload(node, b"x", gate=asyncio.Event()))
+    await wait_until(lambda: processes)
+    request.cancel()
+    await asyncio.wait([request])
+    assert processes[0].returncode is not None
+
+
+async def test_the_path_needs_a_policy_and_a_body(node, processes):
+    token = (await node.ask("update", "auth/token/create", policies=["default"])).auth.client_token
+    assert isinstance(await node.refusal("update", VERIFY, upload=Body(b"x"), token=token), PolicyDenied)
+    assert isinstance(await node.refusal("update", VERIFY), BadRequest)
+    assert not processes
+
+
+async def test_every_automatic_snapshot_gets_a_result_and_a_metric(node, monkeypatch):
+    auto = node.cluster.auto_snapshots
+
+    async def read_status():
+        return (await node.ask("read", f"{AUTO}/status/daily")).data
+
+    def is_overdue():
+        readings = {reading.name: reading.value for reading in collect_snapshot_metrics(auto)}
+        return readings["autosnapshots.last.success.time"] > readings["autosnapshots.last.verified.time"]
+
+    await node.ask("update", f"{AUTO}/config/daily", **SCHEDULE)
+    await wait_until(lambda: auto.get_status("daily").verified)
+    status = await read_status()
+    assert (status["verified_result"], status["verified_error"], is_overdue()) == ("good", "", False)
+    assert status["verified_time"] >= status["last_snapshot_end"]
+
+    await node.core.duties.stop()
+    auto._now = lambda: node.core.now() + 3600
+    await auto.take_snapshot("daily")
+    status = await read_status()
+    assert (status["verified_result"], status["verified_time"]) == ("", "")
+    file = Path(status["last_snapshot_url"].removeprefix("file://"))
+    sample = SampleSnapshot(file.read_bytes(), node.store.barrier.keys.root_key())
+    spoiled = sample.rewrite(lambda editor: editor.delete("/versions/"))
+    file.write_bytes(spoiled)
+    await auto.verify_snapshot("daily")
+    status = await read_status()
+    assert (status["verified_result"], status["verified_error"]) == ("bad", "1 of 7 KV versions have no data")
+    assert (status["consecutive_errors"], is_overdue(), file.read_bytes()) == (0, True, spoiled)
+
+    monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
+    await auto.verify_snapshot("daily")
+    status = await read_status()
+    assert (status["verified_result"], status["verified_error"][:21]) == ("not_verified", "not enough disk space")
+    file.unlink()
+    await auto.verify_snapshot("daily")
+    assert "another node may have saved it" in (await read_status())["verified_error"]
