@@ -12,7 +12,7 @@ from support.postgres import running_postgres
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.storages.postgresql import _advertised, create_private_directory
+from strongroom_node.storages.postgresql import _choose_advertised_address, create_private_directory
 
 
 def shows_backup(cluster: Cluster, node: Node) -> bool:
@@ -148,4 +148,4 @@ def test_a_folder_that_another_user_may_have_made_is_refused(tmp_path):
 
 def test_an_api_address_that_is_no_url_is_named():
     with pytest.raises(ConfigInvalid, match=r"api_addr is no URL: http://\[::1"):
-        _advertised(ServerConfig(api_addr="http://[::1:8200"), 8201)
+        _choose_advertised_address(ServerConfig(api_addr="http://[::1:8200"), 8201)
