@@ -15,7 +15,7 @@ class KeyCounter:
         # Loaded at run time, because the CLI imports no server code.
         self._format = import_module("strongroom_cluster.raft.snapshot")
         self._reserved = import_module("strongroom_storage.entry").RESERVED
-        self._parser = self._format.Parser()
+        self._parser = self._format.SnapshotParser()
 
     def count_chunk(self, chunk: bytes) -> None:
         """Count the records in the next chunk of the state. Raises CorruptArchive."""

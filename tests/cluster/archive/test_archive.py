@@ -320,7 +320,7 @@ def test_a_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20
     began = time.process_time()
-    with pytest.raises(ArchiveInvalid, match="follows"):
+    with pytest.raises(ArchiveInvalid, match="after the end"):
         read(bomb)
     assert time.process_time() - began < 1
     largest = 0
@@ -344,11 +344,11 @@ def test_what_follows_the_end_is_refused():
     plain = gzip.decompress(WHOLE)
     assert read(gzip.compress(plain + bytes(9000)))[0].index == 77
     for more in (b"x", bytes(5000) + b"x", bytes(2 << 20)):
-        with pytest.raises(ArchiveInvalid, match="follows"):
+        with pytest.raises(ArchiveInvalid, match="after the end"):
             read(gzip.compress(plain + more))
     for more in (b"x", WHOLE, b"\x00"):
         for step in (100, 1 << 30):
-            with pytest.raises(ArchiveInvalid, match="follows"):
+            with pytest.raises(ArchiveInvalid, match="after the end"):
                 read(WHOLE + more, step)
 
 

@@ -33,6 +33,6 @@ def test_aliases_stand_for_engines_that_exist():
 
 def test_other_names_are_unknown():
     for name in ("", "kv-v2", "../kv", "os"):
-        for known in (registry, auth_registry):
+        for load in (registry.load_engine_type, auth_registry.load_auth_method):
             with pytest.raises(KeyError):
-                known.load(name)
+                load(name)

@@ -16,7 +16,7 @@ def in_child(code):
 
 def test_nobody_gets_a_dump():
     code = (
-        "import resource, ctypes\nhardening.forbid_dumps()\n"
+        "import resource, ctypes\nhardening.disable_core_dumps()\n"
         "print(ctypes.CDLL(None).prctl(3, 0, 0, 0, 0), resource.getrlimit(resource.RLIMIT_CORE))"
     )
     assert in_child(code) == "0 (0, 0)"
@@ -31,7 +31,7 @@ def test_a_limit_is_told_before_anything_is_locked(monkeypatch):
 
 def test_locking_works_or_says_why():
     code = (
-        "try:\n    hardening.lock_memory()\nexcept hardening.MemoryLockRefused as error:\n    print('refused', error)\n"
+        "try:\n    hardening.lock_memory()\nexcept hardening.MemoryLockFailed as error:\n    print('refused', error)\n"
         "else:\n    print([l for l in open('/proc/self/status') if l.startswith('VmLck')][0].split()[1] != '0')"
     )
     said = in_child(code)

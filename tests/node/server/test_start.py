@@ -261,7 +261,7 @@ async def starting(node):
     await asyncio.sleep(0)
     print("still there")
 
-start.start_unless_ended = starting
+start.start_unless_stopped = starting
 raise SystemExit(start.run(ServerOptions(dev=True, dev_listen_address="127.0.0.1:0")))
 """
 

@@ -52,7 +52,7 @@ async def test_only_a_seal_that_opens_by_itself_can_be_unreachable():
     await set_up_development(core.keeper, core.parts)
     assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
     service.failure = SealUnavailable("gone")
-    await core.keeper.watch.look()
+    await core.keeper.watch.check_health()
     assert by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] > 0
     await core.stop()
 

@@ -194,7 +194,7 @@ async def test_a_newer_keyring_of_another_node_stays_in_use(vault: Any) -> None:
     vault.log.is_held = True
     rotation = asyncio.ensure_future(vault.barrier.keyring.rotate())
     await asyncio.sleep(0)
-    newer = Keyring((KeyTerm(7, SecretBytes(OTHER_ROOT), vault.now),)).sealed(ROOT, KEYRING_KEY)
+    newer = Keyring((KeyTerm(7, SecretBytes(OTHER_ROOT), vault.now),)).encrypt(ROOT, KEYRING_KEY)
     vault.log.submit([(KEYRING_KEY, bytes([FLAGS_ROOT]) + newer)])
     vault.log.release()
     assert await rotation == 2

@@ -81,7 +81,7 @@ def test_vaults_form_is_read(tmp_path: Path) -> None:
         (peers(peer("n0"), peer("n0", "10.0.0.2:1")), "entry 2 has the id"),
         (peers(peer("n0"), peer("n1")), "entry 2 has the id or the address"),
         (peers(peer("n1")), 'does not name this node, "n0"'),
-        (peers(peer("n0", non_voter=True)), "somebody must vote"),
+        (peers(peer("n0", non_voter=True)), "at least one node must be a voter"),
         (peers(peer("n0"), peer("x" * 254, "10.0.0.2:1")), "too long"),
         (" " * (quorum_recovery.PEERS_BYTES_MAX + 1), "larger than"),
     ],

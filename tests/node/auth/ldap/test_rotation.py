@@ -48,7 +48,7 @@ async def test_an_end_in_the_middle_leaves_a_way_in(account, monkeypatch):
         raise DirectoryDisconnected("power cut")
 
     monkeypatch.setattr(Connection, "set_password", change_and_vanish)
-    with pytest.raises(BadRequest, match="both are kept: power cut"):
+    with pytest.raises(BadRequest, match="both passwords are stored: power cut"):
         await account.request("update", "config/rotate-root")
     monkeypatch.undo()
     old, new = passwords(account)

@@ -173,7 +173,7 @@ async def test_renewal_follows_the_user(users):
     with pytest.raises(BadRequest, match="policies have changed, not renewing"):
         await ENGINE.renew_login(users.engine, renewal("default", "dev"))
     await users.request("delete", "users/ann")
-    with pytest.raises(BadRequest, match="does not exist"):
+    with pytest.raises(BadRequest, match="no longer exists"):
         await ENGINE.renew_login(users.engine, renewal("default", "ops"))
 
 

@@ -37,7 +37,7 @@ async def test_refused(node):
         ({"credential_type": "iam_user", "policy_document": "[" * 100_000}, "it is not valid JSON"),
         ({"credential_type": "iam_user", "policy_document": "[]"}, "it is not a JSON object"),
         ({"credential_type": "iam_user", "policy_document": r'{"a": "\ud800"}'}, "it is not valid JSON"),
-        ({"credential_type": "iam_user", "permissions_boundary_arn": "read"}, "'read' is no ARN"),
+        ({"credential_type": "iam_user", "permissions_boundary_arn": "read"}, "'read' is not an ARN"),
         ({"credential_type": "iam_user", "policy_document": "[" * 200_000}, "policy_document.*limit of 131072"),
         ({"credential_type": "iam_user", "policy": "{}"}, "use policy_document"),
         ({"credential_type": "iam_user", "user_path": "apps"}, "user_path must begin and end with a slash"),

@@ -121,7 +121,7 @@ async def test_a_device_is_not_asked_over_and_over(gate, person, push, duo):
 async def test_a_service_that_is_away_is_nobodys_fault(gate, person, push, duo):
     duo.is_away = True
     for _ in range(2 * SERVICE_ATTEMPTS_MAX):
-        with pytest.raises(PermissionDenied, match="cannot be asked: cannot connect"):
+        with pytest.raises(PermissionDenied, match="MFA service failed: cannot connect"):
             await gate.validate([enforcing(push)], person, {push: ()})
     duo.is_away = False
     await gate.validate([enforcing(push)], person, {push: ()})

@@ -67,7 +67,7 @@ def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
 
 def test_the_sdk_loads_on_use_only():
     program = (
-        "import sys; from strongroom_node.seals.registry import make_seal, find_seal; find_seal('awskms');"
-        " make_seal('shamir'); sys.exit('botocore' in sys.modules or 'aiohttp' in sys.modules)"
+        "import sys; from strongroom_node.seals.registry import create_seal, find_seal; find_seal('awskms');"
+        " create_seal('shamir'); sys.exit('botocore' in sys.modules or 'aiohttp' in sys.modules)"
     )
     assert subprocess.run([sys.executable, "-c", program], check=False, timeout=30).returncode == 0

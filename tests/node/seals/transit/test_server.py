@@ -72,7 +72,7 @@ def test_what_can_never_work_ends_the_start_with_a_message(tmp_path, transit_ser
     transit_server.make_key("other")
     other = stanza(transit_server, "other", transit_server.make_token("other"))
     for seal, reason in (
-        (other, 'seal "transit" does not open this store: the server answers 400'),
+        (other, 'seal "transit" does not open this store: the server returned 400'),
         ("", 'this store is sealed with "transit" but the configured seal is "shamir"'),
     ):
         assert f"error starting the server: {reason}" in end_of_start(tmp_path, seal)

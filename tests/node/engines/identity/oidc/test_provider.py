@@ -187,7 +187,7 @@ async def test_scopes_that_make_the_same_claim(shop):
     for name in ("s", "t"):
         await shop.harness.write(f"scope/{name}", template='{"a": 1}')
     written = await shop.harness.write("provider/p", scopes_supported="s,t")
-    assert 'both make the claim "a"' in written.warnings[0]
+    assert 'both set the claim "a"' in written.warnings[0]
     assert (await shop.tokens(await shop.code(scope="openid s")))[0] == 200
     status, refused = await shop.tokens(await shop.code(scope="openid s t"))
     assert (status, refused["error"]) == (400, "invalid_request")

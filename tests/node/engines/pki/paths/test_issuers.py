@@ -117,7 +117,7 @@ async def test_a_bundle_is_imported_whole_or_not_at_all(pki, authority):
 
 @pytest.mark.filterwarnings("ignore:Parsed a serial number")
 async def test_an_old_authority_may_have_a_negative_serial_number(pki, monkeypatch):
-    monkeypatch.setattr(generating, "new_serial", lambda _now: -0x0A0B)
+    monkeypatch.setattr(generating, "generate_serial", lambda _now: -0x0A0B)
     made = await pki.body("update", "root/generate/internal", {"common_name": "Old", **EC})
     assert (await pki.body("list", "issuers"))["key_info"][made["issuer_id"]]["serial_number"] == "0a:0b"
     assert (await pki.body("list", "certs"))["keys"] == ["0a:0b"]
