@@ -71,6 +71,7 @@ class Client(Session):
             address=addresses[0] if addresses else settings.address,
             namespace=namespace or settings.namespace,
             ca_cert=os.fspath(ca_cert) or settings.ca_cert,
+            skip_verify=settings.skip_verify and not ca_cert,  # VAULT_SKIP_VERIFY must not undo the caller's choice
             client_cert=os.fspath(client_cert) or settings.client_cert,
             client_key=os.fspath(client_key) or settings.client_key,
             timeout_seconds=timeout_seconds or settings.timeout_seconds,

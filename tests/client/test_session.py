@@ -159,6 +159,13 @@ async def test_the_environment_supplies_what_is_not_passed(scripted, monkeypatch
     assert (request.get_header("X-Vault-Token"), request.get_header("X-Vault-Namespace")) == ("t", "team/")
 
 
+def test_an_explicit_ca_is_verified_whatever_the_environment_says(monkeypatch):
+    monkeypatch.setenv("VAULT_SKIP_VERIFY", "true")
+    address = f"http://127.0.0.1:{free_port()}"
+    assert Client(address).settings.skip_verify
+    assert not Client(address, ca_cert="ca.pem").settings.skip_verify
+
+
 async def test_a_client_that_is_not_open_says_so(scripted):
     with pytest.raises(RuntimeError, match="async with"):
         await Client(scripted.address, login=token("t")).read("secret/a")
