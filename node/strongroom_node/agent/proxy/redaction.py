@@ -1,5 +1,6 @@
 """Keeps the auto-auth token out of the responses to clients. No I/O."""
 
+import posixpath
 import re
 from collections.abc import Collection
 from typing import Final
@@ -17,8 +18,11 @@ _TOKEN_ECHO: Final = re.compile(r"/auth/token/(lookup|renew)(-self|-accessor)?(/
 
 
 def echoes_token(request: ProxyRequest) -> bool:
-    """Return whether the response to a request may describe the token that sent it."""
-    return _TOKEN_ECHO.search(request.path) is not None
+    """Return whether the response to a request may describe the token that sent it.
+
+    A server with namespaces routes by the namespace header and the path together, so the match may span both.
+    """
+    return _TOKEN_ECHO.search(posixpath.normpath(f"/{request.namespace}/{request.api_path}")) is not None
 
 
 def redact_tokens(request: ProxyRequest, response: Response, tokens: Collection[str]) -> Response:

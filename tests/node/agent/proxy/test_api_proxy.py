@@ -54,6 +54,8 @@ async def test_the_auto_auth_token_appears_in_no_response(app):
         assert [response.status for response in responses] == [200] * 5
         assert not [each for each in responses if token.encode() in each.body or accessor.encode() in each.body]
         assert (await proxy.get("auth/token/lookup-self", X_Vault_Wrap_TTL="60")).status == 400
+        split = await proxy.get("lookup-self", X_Vault_Namespace="auth/token/", X_Vault_Wrap_TTL="60")
+        assert b"cannot be wrapped" in split.body
         assert (await proxy.get("auth/token/lookup-self", app.root_token)).data()["id"] == app.root_token
 
 
