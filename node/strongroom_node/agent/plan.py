@@ -8,6 +8,7 @@ from strongroom_client.settings import Settings, split_address
 from strongroom_node.agent.config.load import load_config
 from strongroom_node.agent.config.schema import AgentConfig
 from strongroom_node.agent.options import AgentOptions, apply_overrides, build_settings
+from strongroom_node.agent.template.evaluation import match_functions
 from strongroom_node.agent.template_source import LoadedTemplate, load_templates
 from strongroom_node.telemetry.log import LogSettings, parse_level
 from strongroom_node.telemetry.log_format import FORMATS
@@ -47,7 +48,19 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
         notices.append("telemetry: metrics are not pushed; read them from a listener instead")
+    if settings.skip_verify:
+        notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
+    notices += _find_unmatched_denials(config)
     return AgentPlan(config, tuple(templates), settings, _build_log_settings(config), tuple(notices), tuple(errors))
+
+
+def _find_unmatched_denials(config: AgentConfig) -> list[str]:
+    return [
+        f'{template.place}: "{pattern}" in function_denylist matches no function that can be disabled'
+        for template in (*config.templates, *config.env_templates)
+        for pattern in template.function_denylist
+        if not match_functions(pattern)
+    ]
 
 
 def _is_own_listener(server: SplitResult, config: AgentConfig) -> bool:

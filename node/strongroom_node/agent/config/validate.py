@@ -70,7 +70,7 @@ def _find_duplicates(config: AgentConfig) -> Iterator[str]:
     """Report templates that share a variable or a destination: each would overwrite the other's output."""
     first_places: dict[str, SourceLocation] = {}
     for template in (*config.templates, *config.env_templates):
-        name = template.variable or os.path.normpath(template.destination)
+        name = template.variable or os.path.abspath(template.destination)  # noqa: PTH100  -- must not follow links
         if name in first_places:
             yield f'{template.place}: "{name}" is already rendered by the template at {first_places[name]}'
         first_places.setdefault(name, template.place)

@@ -1,5 +1,6 @@
 """Parses a template, and evaluates it against the cached values of its dependencies."""
 
+import fnmatch
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -53,7 +54,9 @@ class Template:
         evaluator = Evaluator(self._tree, functions, budget, missing_key)
         external = ExternalFunctions(values, inputs, self.options, evaluator, budget)
         functions.update(external.bind())
-        functions.update({name: _deny for name in self.options.function_denylist if name not in BUILTINS})
+        functions.update(
+            {name: _deny for pattern in self.options.function_denylist for name in match_functions(pattern)}
+        )
         output = ""
         try:
             output = evaluator.render()
@@ -64,6 +67,11 @@ class Template:
         if external.missing:
             return Result(b"", external.used, external.missing, ())
         return Result(to_bytes(output), external.used, (), tuple(external.writes))
+
+
+def match_functions(pattern: str) -> list[str]:
+    """Return the functions that an entry of `function_denylist` disables. It may have wildcards, as in `sprig_*`."""
+    return [name for name in fnmatch.filter(FUNCTION_NAMES, pattern) if name not in BUILTINS]
 
 
 def _deny(*_arguments: Any) -> str:

@@ -91,6 +91,11 @@ def test_a_denied_function_fails_only_when_called(name):
     assert "function is disabled" in str(render_or_fail(f"{{{{ {name} }}}}", function_denylist=[name]))
 
 
+def test_the_denylist_takes_wildcards():
+    assert "function is disabled" in str(render_or_fail('{{ sprig_env "A" }}', function_denylist=["sprig_*"]))
+    assert render('{{ len "ab" }}', function_denylist=["*"]) == b"2"
+
+
 @pytest.mark.integration
 def test_generated_templates_give_output_or_a_template_error():
     texts = [generate(seed) for seed in range(2500) for generate in (generate_template, generate_damaged_template)]
