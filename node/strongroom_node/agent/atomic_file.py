@@ -7,7 +7,8 @@ import pwd
 import re
 import secrets
 import stat
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -21,13 +22,15 @@ _NAME_BYTES_MAX: Final = 200
 class FileOptions:
     """How to write a file. `user` and `group` are names or numeric IDs.
 
-    An unset mode, user or group keeps that of the existing file. `new_file_mode` applies if there is none.
+    An unset mode keeps the permissions of the existing file. `new_file_mode` applies if there is none.
     """
 
     mode: int = 0
     new_file_mode: int = 0o644
     user: str = ""
     group: str = ""
+    keeps_owner: bool = False
+    """Whether an unset user or group keeps that of the existing file. Its creator can then read the new contents."""
     backup: bool = False
     create_directories: bool = True
 
@@ -44,25 +47,30 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
         return False
     if options.create_directories:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
-    mode = options.mode or (options.new_file_mode if existing is None else stat.S_IMODE(existing.st_mode))
-    temporary = _choose_temporary_path(path)
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(contents)
-            file.flush()
-            _set_owner(descriptor, existing, uid, gid)
-            os.fchmod(descriptor, mode)  # after chown, which clears the setuid and setgid bits
-            os.fsync(descriptor)
-        if options.backup and existing is not None:
-            _back_up(path, existing)
-        temporary.replace(path)
-    except BaseException:
-        with suppress(OSError):
-            temporary.unlink()
-        raise
-    _sync_directory(path.parent)
+    mode = options.mode or (options.new_file_mode if existing is None else _get_permissions(existing))
+    with _stage_file(path, contents, mode, existing if options.keeps_owner else None, (uid, gid)):
+        if options.backup and existing is not None and not path.is_symlink():  # a link's target stays as it is
+            _back_up(path)
     return True
+
+
+def read_regular_file(path: Path) -> tuple[bytes, os.stat_result]:
+    """Return the contents and status of a file that is about to be copied. Raises OSError, also for a symbolic link.
+
+    Otherwise a user who can write to the directory could make the agent copy a file that only the agent can read.
+    """
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError as error:
+        if error.errno == errno.ELOOP:
+            raise OSError(errno.ELOOP, "a symbolic link, not a regular file", str(path)) from None
+        raise
+    try:
+        status = _require_regular_file(path, os.fstat(descriptor))
+        with os.fdopen(descriptor, "rb", closefd=False) as file:
+            return file.read(), status
+    finally:
+        os.close(descriptor)
 
 
 def remove_temporary_files(path: Path) -> None:
@@ -92,14 +100,45 @@ def _is_id(text: str) -> bool:
     return text in ("", "-1") or (text.isdecimal() and len(text) <= 10 and int(text) < 2**32 - 1)
 
 
+@contextmanager
+def _stage_file(
+    path: Path, contents: bytes, mode: int, inherited: os.stat_result | None, owner: tuple[int, int]
+) -> Iterator[None]:
+    """Write a temporary file, and rename it to `path` if the block succeeds."""
+    temporary = _choose_temporary_path(path)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(contents)
+            file.flush()
+            _set_owner(descriptor, inherited, *owner)
+            os.fchmod(descriptor, mode)  # after chown, which clears the setuid and setgid bits
+            os.fsync(descriptor)
+        yield
+        temporary.replace(path)
+    except BaseException:
+        with suppress(OSError):
+            temporary.unlink()
+        raise
+    _sync_directory(path.parent)
+
+
 def _stat_regular_file(path: Path) -> os.stat_result | None:
     try:
-        status = path.stat()
+        return _require_regular_file(path, path.stat())
     except FileNotFoundError:
         return None
+
+
+def _require_regular_file(path: Path, status: os.stat_result) -> os.stat_result:
     if not stat.S_ISREG(status.st_mode):  # as root, the rename would replace a device such as /dev/null
         raise OSError(errno.EINVAL, "not a regular file", str(path))
     return status
+
+
+def _get_permissions(status: os.stat_result) -> int:
+    """Drop the setuid and setgid bits, which must not pass to a file with other contents or another owner."""
+    return status.st_mode & 0o777
 
 
 def _has_attributes(status: os.stat_result, mode: int, uid: int, gid: int) -> bool:
@@ -123,11 +162,10 @@ def _set_owner(descriptor: int, existing: os.stat_result | None, uid: int, gid: 
         os.fchown(descriptor, uid, gid)
 
 
-def _back_up(path: Path, existing: os.stat_result) -> None:
-    options = FileOptions(mode=stat.S_IMODE(existing.st_mode), create_directories=False)
-    replace_file(_get_backup_path(path), path.read_bytes(), options)
-    with suppress(OSError):
-        os.chown(_get_backup_path(path), existing.st_uid, existing.st_gid, follow_symlinks=False)
+def _back_up(path: Path) -> None:
+    contents, status = read_regular_file(path)
+    with _stage_file(_get_backup_path(path), contents, _get_permissions(status), status, (-1, -1)):
+        _stat_regular_file(_get_backup_path(path))
 
 
 def _get_backup_path(path: Path) -> Path:

@@ -90,7 +90,7 @@ class AutoAuth:
             _log.warning("token renewal failed", error=describe_error(error))
 
     async def _watch_credentials(self, files: list[str], versions: dict[str, _Version]) -> None:
-        """ServerLog in when a credential file is replaced: while logins fail, or always if so configured.
+        """Log in when a credential file is replaced: while logins fail, or always if so configured.
 
         Without this, a new secret ID would wait for the backoff, which grows to five minutes.
         """

@@ -178,7 +178,7 @@ class DependencyStore:
             await self._clock.sleep(seconds)
 
     def _record_failure(self, entry: _Entry, error: Exception) -> float:
-        """ServerLog a failure unless it repeats the previous one, and return the delay before the next attempt."""
+        """Log a failure unless it repeats the previous one, and return the delay before the next attempt."""
         dependency, config = entry.dependency, self._runtime.config
         arguments = dependency.data if isinstance(dependency, SecretWrite | PKICertificate) else ()
         reason = describe_error(error, (value for _, value in arguments))

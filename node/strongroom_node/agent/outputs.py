@@ -4,22 +4,26 @@ from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
-from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
+from strongroom_node.agent.atomic_file import FileOptions, read_regular_file, remove_temporary_files, replace_file
 from strongroom_node.agent.config.schema import TemplateConfig
 from strongroom_node.agent.template import FileWrite, Result
 
 
-def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool) -> bool:
+def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> bool:
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
     The destination comes last. `pkiCert` reuses the certificate that it finds there, so its key must exist by then.
+    `is_repeat` means that this result has been written before, and is written again only to restore modified files.
     """
-    files = [_prepare_write(write) for write in merge_writes(result.writes) if not _would_erase(write)]
+    files = [
+        _prepare_write(write, is_repeat=is_repeat) for write in merge_writes(result.writes) if not _would_erase(write)
+    ]
     if config.destination:
         options = FileOptions(
             mode=config.perms,
             user=config.user,
             group=config.group,
+            keeps_owner=True,
             backup=config.backup,
             create_directories=config.create_dest_dirs,
         )
@@ -54,9 +58,11 @@ def _would_erase(write: FileWrite) -> bool:
         return True
 
 
-def _prepare_write(write: FileWrite) -> tuple[Path, bytes, FileOptions]:
+def _prepare_write(write: FileWrite, *, is_repeat: bool) -> tuple[Path, bytes, FileOptions]:
     path, contents = Path(write.path), write.contents
     if write.append and path.is_file():
-        existing = path.read_bytes()
-        contents = existing if existing.endswith(contents) else existing + contents  # a retry must not append again
-    return path, contents, FileOptions(mode=write.mode, user=write.user, group=write.group)
+        existing, _ = read_regular_file(path)
+        # Neither a retry nor a repeat may append again. Before a repeat, others may have appended their own text.
+        is_appended = contents in existing if is_repeat else existing.endswith(contents)
+        contents = existing if is_appended else existing + contents
+    return path, contents, FileOptions(mode=write.mode, new_file_mode=write.mode, user=write.user, group=write.group)

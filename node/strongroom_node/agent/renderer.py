@@ -175,7 +175,9 @@ class Renderer:
         job.burst = None
         try:
             # A thread, because a slow disk must not delay the renewal of the token and the leases.
-            is_changed = await asyncio.to_thread(write_outputs, config, result, is_first=previous is None)
+            is_changed = await asyncio.to_thread(
+                write_outputs, config, result, is_first=previous is None, is_repeat=previous is result
+            )
         except OSError as error:
             job.write_failures += 1
             job.write_at = runtime.clock.monotonic() + REQUEST_BACKOFF.compute_delay(

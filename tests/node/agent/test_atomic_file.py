@@ -65,7 +65,7 @@ def test_owner_and_mode_are_set_before_the_rename_and_kept_afterwards(tmp_path, 
 
     monkeypatch.setattr(os, "replace", observe)
     replace_file(path, b"one", FileOptions(mode=0o440, user="1234", group="4321"))
-    replace_file(path, b"two", FileOptions())
+    replace_file(path, b"two", FileOptions(keeps_owner=True))
     assert seen == [(1234, 4321, 0o440)] * 2
 
 
@@ -109,3 +109,35 @@ def test_only_the_temporary_files_of_the_destination_are_removed(tmp_path):
         (tmp_path / name).touch()
     remove_temporary_files(tmp_path / "file")
     assert sorted(os.listdir(tmp_path)) == kept
+
+
+@needs_root
+def test_a_file_that_another_user_created_does_not_pass_on_its_owner(tmp_path):
+    path = tmp_path / "token"
+    path.touch()
+    os.chown(path, 1234, 4321)
+    replace_file(path, b"secret", FileOptions(mode=0o640))
+    assert (path.stat().st_uid, path.stat().st_gid) == (0, os.getegid())
+
+
+@needs_root
+def test_the_backup_has_its_owner_before_the_rename_and_is_never_setuid(tmp_path, monkeypatch):
+    path, seen, rename = tmp_path / "file", [], os.replace
+    replace_file(path, b"program", FileOptions(mode=0o4755, user="1234"))
+
+    def observe(source, target):
+        seen.append((Path(source).stat().st_uid, get_mode(Path(source))))
+        rename(source, target)
+
+    monkeypatch.setattr(os, "replace", observe)
+    replace_file(path, b"new", FileOptions(backup=True, keeps_owner=True))
+    assert seen == [(1234, 0o755)] * 2
+
+
+def test_a_symbolic_link_is_replaced_and_its_target_is_not_copied(tmp_path):
+    path, target = tmp_path / "file", tmp_path / "private"
+    target.write_bytes(b"private")
+    path.symlink_to(target)
+    replace_file(path, b"new", FileOptions(backup=True))
+    assert (path.read_bytes(), target.read_bytes()) == (b"new", b"private")
+    assert sorted(os.listdir(tmp_path)) == ["file", "private"]

@@ -161,6 +161,46 @@ async def test_appended_writes_form_one_file(app):
         assert (app.read("d/x"), app.read("y")) == ("ab", "oldc")
 
 
+async def test_restoring_files_does_not_append_again(app):
+    templates = [
+        app.template(name, f'{{{{ "{name}" | writeToFile "{app.directory}/all" "" "" "0600" "append" }}}}text')
+        for name in "ab"
+    ]
+    async with running_agent(app.configure(*templates), ManualClock()) as agent:
+        await agent.wait_for(lambda: app.read("b") == "text", step=0.1)
+        (app.directory / "b").unlink()
+        await agent.wait_for(lambda: app.read("b") == "text", step=100)
+    assert app.read("all") == "ab"
+
+
+async def test_appending_does_not_copy_the_target_of_a_symbolic_link(app):
+    (app.directory / "link").symlink_to(app.directory / "secret-id")
+    template = app.template("out", f'{{{{ "a" | writeToFile "{app.directory}/link" "" "" "0644" "append" }}}}')
+    config = app.configure(template, EXIT_ON_FAILURE, "exit_after_auth = true", vault="retry { num_retries = -1 }")
+    async with running_agent(config) as agent:
+        with pytest.raises(AgentFailed, match="a symbolic link"):
+            await agent.task
+
+
+async def test_mode_zero_does_not_create_a_readable_file(app):
+    template = app.template("out", f'{{{{ "a" | writeToFile "{app.directory}/extra" "" "" "0000" }}}}')
+    async with running_agent(app.configure(template, "exit_after_auth = true")) as agent:
+        assert await agent.task == 0
+    assert stat.S_IMODE((app.directory / "extra").stat().st_mode) == 0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to another user")
+async def test_only_a_destination_keeps_the_owner_of_the_existing_file(app):
+    paths = [app.directory / name for name in ("out", "extra", "token")]
+    for path in paths:
+        path.touch()
+        os.chown(path, 1234, -1)
+    template = app.template("out", f'{{{{ "a" | writeToFile "{app.directory}/extra" "" "" "0600" }}}}text')
+    async with running_agent(app.configure(template, "exit_after_auth = true")) as agent:
+        assert await agent.task == 0
+    assert [path.stat().st_uid for path in paths] == [1234, 0, 0]
+
+
 async def test_a_full_disk_keeps_the_old_file_and_is_retried(app, monkeypatch, log):
     app.put("a", "MARKED-1")
     config = app.configure(app.template("full/out", app.value_of("a")), app.template("other", app.value_of("a")))
