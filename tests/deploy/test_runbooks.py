@@ -20,7 +20,7 @@ from support.server import BINARY, clean_environment, free_port, stop
 from support.transit_server import running_transit_server
 from support.watched import Prometheus, WatchedNodes, make_credentials, small_disk
 
-from strongroom_node.expiration.queue import ATTEMPTS_MAX
+from strongroom_node.expiration.schedule import ATTEMPTS_MAX
 
 RUNBOOKS = Path(__file__).resolve().parents[2] / "deploy" / "runbooks"
 HOUR = 3600

@@ -20,7 +20,7 @@ import structlog
 from support.token_harness import DAY, LIMITS, Clock, TokenHarness
 
 from strongroom_node.expiration import lease as lease_module
-from strongroom_node.expiration import pacing
+from strongroom_node.expiration import time_slices
 from strongroom_node.expiration.index import build_records
 from strongroom_node.expiration.lease import PendingCreation, decode_lease
 from strongroom_node.expiration.tasks import build_task_key, decode_task
@@ -416,7 +416,7 @@ def play(chance, steps=60):
     world = World(chance)
     with (
         patch.object(lease_module, "random_base62", lambda length: f"{next(world.numbers):0{length}}"),
-        patch.object(pacing, "SLICE_INTERVAL_SECONDS", 0.0),  # of real time, which nobody waits for here
+        patch.object(time_slices, "SLICE_INTERVAL_SECONDS", 0.0),  # of real time, which nobody waits for here
     ):
         asyncio.run(world.play(steps))
     return world

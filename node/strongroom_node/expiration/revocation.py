@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease
-from strongroom_node.expiration.pacing import CommitPipeline
-from strongroom_node.expiration.queue import compute_retry
+from strongroom_node.expiration.schedule import compute_retry
+from strongroom_node.expiration.time_slices import CommitPipeline
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid, InputRefused, StorageError
 from strongroom_storage.transaction import Transaction

@@ -10,8 +10,8 @@ import structlog
 from strongroom_node.expiration.index import LeaseIndex, build_system_key
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
 from strongroom_node.expiration.lease import DECODE_ERRORS, Lease
-from strongroom_node.expiration.queue import SystemQueue
 from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
+from strongroom_node.expiration.schedule import SystemQueue
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_storage.errors import StorageError
 

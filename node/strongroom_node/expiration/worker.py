@@ -10,7 +10,7 @@ import structlog
 from strongroom_node.expiration.index import DueEntry, LeaseIndex, build_due_key
 from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.expiration.queue import plan_revocations
+from strongroom_node.expiration.schedule import plan_revocations
 from strongroom_node.expiration.systems import RevocationQueues
 from strongroom_node.expiration.tasks import TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import DUE_IMMEDIATELY, LeaseIndex
 from strongroom_node.expiration.lease import DECODE_ERRORS
-from strongroom_node.expiration.pacing import CommitPipeline
+from strongroom_node.expiration.time_slices import CommitPipeline
 from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import build_due_name, decode_accessor, decode_entry, encode_entry
 from strongroom_storage.transaction import Transaction

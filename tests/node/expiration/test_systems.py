@@ -6,8 +6,8 @@ import pytest
 from structlog.testing import capture_logs
 from support.token_harness import DAY, Stretches
 
-from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import revocation as removal_module
+from strongroom_node.expiration import schedule
 from strongroom_node.expiration import systems as systems_module
 from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.sdk.errors import SystemUnreachable
@@ -95,8 +95,8 @@ async def test_one_that_never_gets_an_answer_keeps_no_other_of_its_system_back(h
 
 
 async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "QUEUED_MAX", 8)
-    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
+    monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
     harness.attach()
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
@@ -117,8 +117,8 @@ async def test_more_than_fits_into_memory_waits_in_the_store(harness, owner, mon
 
 
 async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "QUEUED_MAX", 8)
-    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
+    monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     held = []
     monkeypatch.setattr(harness.leases.removal, "mark_held", held.append)
@@ -213,8 +213,8 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
 async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system(
     harness, owner, monkeypatch, waiting_max
 ):
-    monkeypatch.setattr(queue_module, "QUEUED_MAX", waiting_max)
-    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(schedule, "QUEUED_MAX", waiting_max)
+    monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.0)
     wait_is_over, leases_are_revoked = asyncio.Event(), asyncio.Event()
     intents, leases, pauses = [], [], []
@@ -250,7 +250,7 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
 
 
 async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner, monkeypatch):
-    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 1)
+    monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 1)
     for _ in range(8):
         await harness.lease(owner, system="pg", ttl=10)
 

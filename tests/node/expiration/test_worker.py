@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.token_harness import DAY, LIMITS, Stretches, TokenHarness
 
-from strongroom_node.expiration import queue as queue_module
 from strongroom_node.expiration import revocation as removal_module
+from strongroom_node.expiration import schedule
 from strongroom_node.expiration import tidy as tidy_module
 from strongroom_node.expiration import worker as worker_module
 from strongroom_node.expiration.index import build_due_key
@@ -88,8 +88,8 @@ async def test_a_lease_that_works_again_is_revoked(harness):
 
 async def test_a_mount_that_does_not_answer_does_not_hold_up_the_others(harness, monkeypatch):
     monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
-    monkeypatch.setattr(queue_module, "BATCH_SIZE_MAX", 4)
-    monkeypatch.setattr(queue_module, "QUEUED_MAX", 6)
+    monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
+    monkeypatch.setattr(schedule, "QUEUED_MAX", 6)
     monkeypatch.setattr(worker_module, "BATCH_SIZE", 4)
     slow = Mount(uuid="u2", path="slow/", type="fake", accessor="slow_1")
     _, entry = await harness.token(ttl=DAY)
