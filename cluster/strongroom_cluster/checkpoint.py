@@ -122,7 +122,7 @@ def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_st
         draft.mkdir(mode=0o700)
         if not snapshot.copy_to(draft / DATA_FILE, is_stopping):
             return False
-        _require_index(draft, index)
+        _verify_copy_index(draft, index)
         sync_directory(draft)
         target = directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
@@ -140,7 +140,7 @@ def _get_loop_time() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _require_index(directory: Path, index: int) -> None:
+def _verify_copy_index(directory: Path, index: int) -> None:
     """Raise StoreCorrupt unless the copy opens and has the expected applied index."""
     copy = LMDBBackend(directory, read_only=True)
     try:

@@ -40,7 +40,7 @@ def decode_write(command: bytes) -> list[bytes | None]:
     except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
         raise CommandInvalid("a command is not readable") from error
     match decoded:
-        case [version, list(flat)] if version == VERSION_WRITE and len(flat) % 2 == 0 and _is_flat(flat):
+        case [version, list(flat)] if version == VERSION_WRITE and len(flat) % 2 == 0 and _are_operations_valid(flat):
             return flat
         case [int(version), *_] if version != VERSION_WRITE:
             raise CommandInvalid(f"a command has version {version}; this program knows {VERSION_WRITE}")
@@ -48,7 +48,7 @@ def decode_write(command: bytes) -> list[bytes | None]:
             raise CommandInvalid("a command has a wrong shape")
 
 
-def _is_flat(flat: list[object]) -> bool:
+def _are_operations_valid(flat: list[object]) -> bool:
     """Return whether all keys are non-empty bytes without a leading NUL, and payloads non-empty bytes or nil."""
     keys, payloads = flat[::2], flat[1::2]
     if not keys:

@@ -114,7 +114,7 @@ class GroupCommit:
         while self._queue:
             self._queue.popleft().ticket.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
         self._queued_bytes = 0
-        self._wake_drained()
+        self._wake_drain_waiters()
 
     async def drain(self) -> None:
         """Wait until everything queued is settled."""
@@ -184,9 +184,9 @@ class GroupCommit:
                 waiting.ticket.resolve(index)
         else:
             self._reject_batch(batch, error)
-        self._wake_drained()
+        self._wake_drain_waiters()
 
-    def _wake_drained(self) -> None:
+    def _wake_drain_waiters(self) -> None:
         if self._drained and not self._queue and not self._is_proposed:
             drained, self._drained = self._drained, []
             for wake in drained:
@@ -212,7 +212,7 @@ class GroupCommit:
                 error,
             )
         self._queued_bytes = 0
-        self._wake_drained()
+        self._wake_drain_waiters()
 
     def _build_rejection(self, refusal: type[LogBusy | NotActive], reason: str) -> LogBusy | NotActive:
         """Build the error for a rejected write. LogFull states how much space is needed."""

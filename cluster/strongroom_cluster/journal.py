@@ -19,7 +19,7 @@ from strongroom_cluster.segment import (
     parse_name_index,
     read_first_index,
     segment_path,
-    truncate_segment,
+    zero_segment_tail,
 )
 from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
 
@@ -211,7 +211,7 @@ class FileJournal:
             header = record.decode_header(buffer, at)
             data = None if header is None else record.read_data(buffer, at, header)
             if header is None or data is None or header.index != index:
-                raise self._build_damage_error(segment.path, at, index, "is corrupt")
+                raise self._build_corruption_error(segment.path, at, index, "is corrupt")
             if index > after:
                 yield JournalEntry(index, header.term, data)
             at += header.record_bytes
@@ -240,7 +240,7 @@ class FileJournal:
             sync_directory(self._folder)
         segment = self._segments[-1]
         segment.end = self._find_offset_after(segment, index)
-        segment.size = truncate_segment(segment.path, segment.end, segment.size)
+        segment.size = zero_segment_tail(segment.path, segment.end, segment.size)
         self.last_index = index
         self._durable = min(self._durable, index)
         self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
@@ -332,14 +332,14 @@ class FileJournal:
         for path, following in zip_longest(paths, paths[1:]):
             last = parse_name_index(following) - 1 if following else 0
             if following is not None and last <= trusted_index:
-                self._trust_segment(path, last)
+                self._register_segment_unverified(path, last)
             else:
                 self._recover_segment(path, is_last=following is None)
         self._durable = self.last_index
         if self._segments:
             self._file = os.open(self._segments[-1].path, os.O_RDWR | os.O_CLOEXEC)
 
-    def _trust_segment(self, path: Path, last: int) -> None:
+    def _register_segment_unverified(self, path: Path, last: int) -> None:
         with path.open("rb") as file:
             first = self._check_head(path, file.read(HEADER_BYTES))
         size = path.stat().st_size
@@ -365,22 +365,22 @@ class FileJournal:
             if state is not record.RecordState.GOOD or header is None:
                 break
             if header.index != self.last_index + 1:
-                raise self._build_damage_error(path, at, self.last_index + 1, f"holds index {header.index}")
+                raise self._build_corruption_error(path, at, self.last_index + 1, f"holds index {header.index}")
             self.last_index = header.index
             at += header.record_bytes
         if state is record.RecordState.DAMAGED or (state is record.RecordState.TORN and not is_last):
-            raise self._build_damage_error(path, at, self.last_index + 1, "is corrupt")
-        witness = record.find_witness(buffer, at, self.last_index + 1)
+            raise self._build_corruption_error(path, at, self.last_index + 1, "is corrupt")
+        witness = record.find_durability_witness(buffer, at, self.last_index + 1)
         if witness is not None:
             what = f"is corrupt (a valid record with index {witness[1].index} follows at {witness[0]})"
-            raise self._build_damage_error(path, at, self.last_index + 1, what)
+            raise self._build_corruption_error(path, at, self.last_index + 1, what)
         size = len(buffer)
         if len(buffer.rstrip(b"\x00")) > at:
-            size = truncate_segment(path, at, size)
+            size = zero_segment_tail(path, at, size)
             _log.warning("journal tail cut off", file=str(path), offset=at, last_index=self.last_index)
         self._segments.append(Segment(path, first, at, size))
 
-    def _build_damage_error(self, path: Path, at: int, index: int, what: str) -> JournalCorrupt:
+    def _build_corruption_error(self, path: Path, at: int, index: int, what: str) -> JournalCorrupt:
         return JournalCorrupt(f"{path}: the record at offset {at}, index {index}, {what}: {CORRUPTION_ADVICE}")
 
     def _rewrite_segment(self, segment: Segment) -> None:

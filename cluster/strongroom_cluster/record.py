@@ -108,7 +108,7 @@ def _is_body_torn(buffer: bytes, at: int, header: RecordHeader) -> bool:
     )
 
 
-def find_witness(buffer: bytes, at: int, index: int) -> tuple[int, RecordHeader] | None:
+def find_durability_witness(buffer: bytes, at: int, index: int) -> tuple[int, RecordHeader] | None:
     """Return the offset and header of the first intact record after `at` that shows `index` to be durable.
 
     Every offset is searched, because the length of the record at `at` may be corrupt. Runs in linear time.

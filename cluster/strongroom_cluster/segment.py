@@ -66,7 +66,7 @@ def parse_name_index(path: Path) -> int:
     return int(path.stem)
 
 
-def truncate_segment(path: Path, at: int, size: int) -> int:
+def zero_segment_tail(path: Path, at: int, size: int) -> int:
     """Durably zero a segment from offset `at` on. Return the file's size, which shrinks if the disk is full."""
     file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:

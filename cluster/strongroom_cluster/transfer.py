@@ -52,7 +52,7 @@ def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
         read_view.close()
 
 
-def fill_directory(path: Path, state: ExportedState, own: Sequence[Change] = ()) -> None:
+def import_state_into_directory(path: Path, state: ExportedState, own: Sequence[Change] = ()) -> None:
     """Create a journal-based storage in an empty directory. `own` holds records specific to that storage.
 
     The journal starts after the state, so a checkpoint is created too. Raises TransferRejected or StoreLocked.

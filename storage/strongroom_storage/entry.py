@@ -52,7 +52,7 @@ def encode_key(path: str) -> bytes:
     return key
 
 
-def is_bootstrap(key: bytes) -> bool:
+def is_bootstrap_key(key: bytes) -> bool:
     """Return whether a key's record is readable while the barrier is sealed."""
     return key.startswith(_BOOTSTRAP)
 
@@ -60,7 +60,7 @@ def is_bootstrap(key: bytes) -> bool:
 def encode_value_key(path: str) -> bytes:
     """Return the storage key for an encrypted value. Raises KeyInvalid or KeyTooLong."""
     key = encode_key(path)
-    if is_bootstrap(key):
+    if is_bootstrap_key(key):
         raise KeyInvalid("this key is reserved for records that are readable while sealed")
     return key
 
@@ -68,7 +68,7 @@ def encode_value_key(path: str) -> bytes:
 def encode_plain_key(path: str) -> bytes:
     """Return the storage key for a record that is readable while sealed. Raises KeyInvalid or KeyTooLong."""
     key = encode_key(path)
-    if not is_bootstrap(key) or key == KEYRING_KEY:
+    if not is_bootstrap_key(key) or key == KEYRING_KEY:
         raise KeyInvalid("this key is not for plain records")
     return key
 

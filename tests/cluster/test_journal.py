@@ -257,15 +257,15 @@ def test_one_sync_for_what_waits(tmp_path: Path) -> None:
 def test_searching_any_bytes_ends(junk: bytes, index: int) -> None:
     state, _ = record.classify_record(junk, 0)
     assert state in record.RecordState
-    record.find_witness(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
+    record.find_durability_witness(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
 def test_a_record_is_found_wherever_it_begins() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     good = record.encode(300, 2, 299, b"data")
     header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))
-    assert record.find_witness(junk + good, 0, 7) == (len(junk), header)
-    assert record.find_witness(junk + good, 0, 300) is None
+    assert record.find_durability_witness(junk + good, 0, 7) == (len(junk), header)
+    assert record.find_durability_witness(junk + good, 0, 300) is None
 
 
 def test_a_header_cannot_ask_for_much() -> None:

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_storage.entry import KEY_BYTES_MAX, encode_key, is_bootstrap, read_record_index
+from strongroom_storage.entry import KEY_BYTES_MAX, encode_key, is_bootstrap_key, read_record_index
 from strongroom_storage.errors import InputRefused, KeyInvalid, KeyTooLong
 
 
@@ -37,8 +37,10 @@ def test_any_text_is_a_key_or_refused(path: str) -> None:
 
 
 def test_classes() -> None:
-    assert all(is_bootstrap(key) for key in (b"core/keyring", b"core/seal-config", b"core/recovery-key", b"core/hsm/x"))
+    assert all(
+        is_bootstrap_key(key) for key in (b"core/keyring", b"core/seal-config", b"core/recovery-key", b"core/hsm/x")
+    )
     assert not any(
-        is_bootstrap(key) for key in (b"core/mounts/x", b"core/config/x", b"logical/core/keyring", b"core/hsm")
+        is_bootstrap_key(key) for key in (b"core/mounts/x", b"core/config/x", b"logical/core/keyring", b"core/hsm")
     )
     assert read_record_index(b"\0" * 7 + b"\5rest") == 5

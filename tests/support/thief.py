@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, open_successor
+from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_KEY, decrypt_successor_key
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, RESERVED
 from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreCorrupt
@@ -53,6 +53,6 @@ class Thief:
         for known in tuple(self.keys):
             for term in range(1, 64):
                 try:
-                    self.roots.add(open_successor({term: AEAD(known)}, sealed))
+                    self.roots.add(decrypt_successor_key({term: AEAD(known)}, sealed))
                 except RootKeyInvalid:
                     continue

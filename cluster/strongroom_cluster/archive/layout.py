@@ -59,7 +59,7 @@ class RecordCount:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveContents:
-    """A fully read archive with valid checksums. It is not authenticated until `is_sealed_by` accepts it."""
+    """A fully read archive with valid checksums. It is not authenticated until `is_authenticated_by` accepts it."""
 
     meta: Mapping[str, Any] = field(repr=False)
     sums: bytes
@@ -171,7 +171,7 @@ class SumsSealer:
         return "<SumsSeal>"
 
 
-def is_sealed_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
+def is_authenticated_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
     """Return whether the checksums were authenticated with this root key."""
     salt = sealed[1 : 1 + _SALT_BYTES]
     if sealed[:1] != _SEAL_VERSION or len(sealed) != 1 + _SALT_BYTES + _MAC_BYTES:

@@ -91,14 +91,14 @@ class AppendQueue:
                 if self._waiting:
                     await self._append_batch()
                 else:
-                    await self._wait_or_renew()
+                    await self._wait_for_proposal_or_renew_lease()
         finally:
             flight, waiting = self._in_flight, self._waiting
             self._in_flight, self._waiting = [], []
             _fail_proposals(flight, ProposalTimedOut("this node failed while a command was in flight"))
             _fail_proposals(waiting, ProposalRejected("this node is not active any more"))
 
-    async def _wait_or_renew(self) -> None:
+    async def _wait_for_proposal_or_renew_lease(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time."""
         await sleep_unless_woken(self._woken, RENEW_INTERVAL_SECONDS)
         if not self._waiting and not self._is_stopping:

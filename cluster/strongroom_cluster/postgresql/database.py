@@ -12,7 +12,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.postgresql.address import DatabaseAddress
 from strongroom_cluster.postgresql.decision import CopyPosition, LogExtent, describe_divergence
-from strongroom_cluster.postgresql.durability import find_risks
+from strongroom_cluster.postgresql.durability import list_durability_risks
 from strongroom_cluster.postgresql.schema import build_statements
 from strongroom_cluster.postgresql.session import (
     DatabaseRejected,
@@ -132,7 +132,7 @@ class DatabaseConnector:
                 if not session.schemas:
                     raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
                 script = build_statements(self._table, session.schemas[0]).create
-                await session.create_once(_LOCK, script, find, session.schemas)
+                await session.create_if_missing(_LOCK, script, find, session.schemas)
                 _log.info("tables made", server=session.server)
                 rows = await session.query(find, session.schemas)
             self.statements = build_statements(self._table, rows[0][0])
@@ -164,14 +164,14 @@ class DatabaseConnector:
             self._warn_once(f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}")
             raise
 
-    async def raise_format(self, term: int, node_ids: Collection[str]) -> None:
+    async def upgrade_format(self, term: int, node_ids: Collection[str]) -> None:
         """Raise the cluster's format to this version's if all `node_ids` are connected and all nodes support it.
 
         `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self.open()
         try:
-            if await session.query(self.statements.raise_format, term, LATEST_FORMAT, list(node_ids)):
+            if await session.query(self.statements.upgrade_format, term, LATEST_FORMAT, list(node_ids)):
                 self.record_format(LATEST_FORMAT)
                 _log.info("format raised, older versions cannot use this database any more", format=LATEST_FORMAT)
         finally:
@@ -221,7 +221,7 @@ class DatabaseConnector:
             raise LocalCopyDiverged(reason)
         self.history = row["history"]
         self.knows_place = not place.index or row["term"] is not None
-        for risk in find_risks(row["fsync"], row["standbys"], len(self._address.servers)):
+        for risk in list_durability_risks(row["fsync"], row["standbys"], len(self._address.servers)):
             self._warn_once(risk)
 
     def _warn_once(self, reason: str) -> None:

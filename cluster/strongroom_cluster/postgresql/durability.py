@@ -11,7 +11,7 @@ _CONSEQUENCE: Final = (
 )
 
 
-def find_risks(fsync: str, standby_names: str, host_count: int) -> list[str]:
+def list_durability_risks(fsync: str, standby_names: str, host_count: int) -> list[str]:
     """Return a warning for each risk, given the server's `fsync` and `synchronous_standby_names`.
 
     A promoted standby stops confirming commits. That fences the old primary only if no other standby can confirm

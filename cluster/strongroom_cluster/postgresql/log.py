@@ -154,13 +154,13 @@ class PostgresqlLog:
             raise ProposalRejected("this node is not active")
         return await self._appends.restore(state)
 
-    async def raise_format(self, node_ids: Collection[str]) -> None:
+    async def upgrade_format(self, node_ids: Collection[str]) -> None:
         """Raise the cluster's format to this version's if this node leads and `node_ids` and all others support it.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         if self.is_active:
-            await self._database.raise_format(self._lead.term, node_ids)
+            await self._database.upgrade_format(self._lead.term, node_ids)
 
     async def read_index(self) -> int:
         """Return a locally applied index that covers all writes acknowledged before the call.
@@ -294,7 +294,7 @@ class PostgresqlLog:
             seen = await self._follower.apply_new_entries()
         resolve_readers(readers, self.applied_index)
         self._record_leader_row(seen)
-        if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._is_willing():
+        if is_leadership_free(seen, self._measure_leader_absence(seen)) and self._may_campaign():
             await self._take_leadership(seen)
 
     def _measure_leader_absence(self, seen: LeaderRow) -> float:
@@ -304,7 +304,7 @@ class PostgresqlLog:
             self._missed = (seen.term, now)
         return now - self._missed[1]
 
-    def _is_willing(self) -> bool:
+    def _may_campaign(self) -> bool:
         is_ready = self._may_lead and self._leading is None and self.may_try()
         return is_ready and asyncio.get_running_loop().time() >= self._yields_until
 
@@ -343,7 +343,7 @@ class PostgresqlLog:
                 await self._lead.release()
         _log.info("leads", node=self._node_id, term=term, index=index)
         self._watchers.set_state(LeadershipState.ACTIVE)
-        self._note_leader(self._node_id)
+        self._set_leader(self._node_id)
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
@@ -355,7 +355,7 @@ class PostgresqlLog:
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
         self._watchers.set_state(LeadershipState.STANDBY)
-        self._note_leader(None)
+        self._set_leader(None)
         self._cleaning.stop()
         await self._lead.release()
         await asyncio.wait([cleaning])
@@ -365,9 +365,9 @@ class PostgresqlLog:
         self.leader_address = seen.address
         is_led = seen.is_connected and abs(seen.silence_seconds) <= LEASE_SECONDS
         self.traceable_term = seen.term if is_led else 0
-        self._note_leader(seen.holder if is_led and seen.holder else None)
+        self._set_leader(seen.holder if is_led and seen.holder else None)
 
-    def _note_leader(self, leader: str | None) -> None:
+    def _set_leader(self, leader: str | None) -> None:
         self.leader = leader
         self._watchers.set_leader(leader)
 

@@ -66,7 +66,7 @@ class Statements:
     look_and_prove: str
     fetch: str
     fetch_and_prove: str
-    raise_format: str
+    upgrade_format: str
     take: str
     append: str
     renew: str
@@ -149,7 +149,7 @@ _TEMPLATES: Final = Statements(
     fetch_and_prove=f"SELECT {_SEEN}, (SELECT {_PROOF}) AS proof, {_ENTRIES}",
     # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
     # not known members but still follow the log.
-    raise_format=(
+    upgrade_format=(
         f"WITH k AS ({_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
         " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
         f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE.format('node')} & 4294967295))"

@@ -113,7 +113,7 @@ class DatabaseSession:
             raise DatabaseUnreachable(f"{self.server}: {self._warning}")
         return rows
 
-    async def create_once(self, lock: int, create: str, find: str, *arguments: object) -> None:
+    async def create_if_missing(self, lock: int, create: str, find: str, *arguments: object) -> None:
         """Run the script `create` unless the query `find` returns a row.
 
         Raises DatabaseUnreachable or DatabaseRejected.

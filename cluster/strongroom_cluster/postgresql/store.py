@@ -89,9 +89,9 @@ class PostgresqlStore:
         self.restoration = DatabaseRestorer(self.folder / STAGED_DIRECTORY, files.backend, database, states, log)
         self._is_closed = False
         copy.on_replaced.append(self.group.reject_stale_writes)
-        log.watch_leader(self._follow_leader)
+        log.watch_leader(self._connect_to_leader)
 
-    def _follow_leader(self, leader: str | None) -> None:
+    def _connect_to_leader(self, leader: str | None) -> None:
         if leader is not None:
             self.peering.connect_to_leader("" if leader == self.settings.node_id else leader, self.log.leader_address)
 
@@ -146,7 +146,7 @@ class PostgresqlStore:
             self.peering.renew(credentials)
         else:
             self.peering.open(None, credentials)
-            self._follow_leader(self.log.leader)
+            self._connect_to_leader(self.log.leader)
 
     def set_silent(self, *, is_silent: bool) -> None:
         """Start or stop ignoring the other nodes and the database, for a drill. The lease expires meanwhile."""

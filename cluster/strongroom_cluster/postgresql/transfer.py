@@ -17,7 +17,7 @@ LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 _FIRST: Final = b"\x01"  # all internal keys sort before this one
 
 
-async def fill_database(settings: PostgresqlSettings, state: ExportedState) -> None:
+async def import_state_into_database(settings: PostgresqlSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with hold_leadership(settings) as store:
         if store.backend.create_seeker()(_FIRST) or state.at <= store.applied_index:

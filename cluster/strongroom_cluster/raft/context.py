@@ -137,7 +137,7 @@ class ReplicatedStateMachine(Protocol):
 class LibraryCallbacks(Protocol):
     """The callbacks that pysyncobj invokes synchronously while it runs."""
 
-    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote with the index and term of this node's last entry."""
         ...
 

@@ -355,9 +355,9 @@ class _CallbackDispatcher:
     def __init__(self, core: RaftCore) -> None:
         self._core = core
 
-    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
-        self._core.elections.request_vote(peer, term, last_index, last_term)
+        self._core.elections.send_vote_request(peer, term, last_index, last_term)
 
     def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""

@@ -247,7 +247,7 @@ class Elections:
 
     # Callbacks that pysyncobj invokes
 
-    def request_vote(self, peer: str, term: int, last_index: int, last_term: int) -> None:
+    def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Send a RequestVote to a peer."""
         self._votes = set()
         self._context.network.send(peer, wire.VoteRequest(term, last_index, last_term, self._is_transfer))

@@ -324,7 +324,7 @@ class RaftLog:
             current_time = now()
             if current_time >= self._look_at:
                 self._look_at = current_time + RETRY_SECONDS
-                self._check_free_space()
+                self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.followers.record_last_contact()
             self._pump()
@@ -332,7 +332,7 @@ class RaftLog:
             pause = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._ticking = self._loop.call_later(pause, self._tick)
 
-    def _check_free_space(self) -> None:
+    def _record_free_space(self) -> None:
         try:
             self.core.record_free_space(self._free_bytes())
         except OSError as error:  # the next write will show whether the disk still works

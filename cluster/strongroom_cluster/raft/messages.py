@@ -225,11 +225,11 @@ def decode(body: bytes) -> Message:
             raise MessageTypeUnknown("a message is of an unknown kind") from error
         raise MessageInvalid("a frame is not readable") from error
     if type(message) is AppendEntries:
-        _require_sequence(message)
+        _require_entry_sequence(message)
     return message
 
 
-def _require_sequence(message: AppendEntries) -> None:
+def _require_entry_sequence(message: AppendEntries) -> None:
     """Raise MessageInvalid unless the entries are consecutive, of known kinds, and have non-decreasing terms."""
     index, term = message.previous_index, message.previous_term
     for data, at, entry_term in message.entries:

@@ -136,7 +136,7 @@ class SnapshotParser:
                 break
             if len(buffer) < _LENGTH.size + size:
                 break
-            records += self._records(bytes(buffer[_LENGTH.size : _LENGTH.size + size]))
+            records += self._decode_records(bytes(buffer[_LENGTH.size : _LENGTH.size + size]))
             self._consume_bytes(_LENGTH.size + size)
         if self.is_complete and buffer:
             raise SnapshotInvalid("something follows the end")
@@ -155,7 +155,7 @@ class SnapshotParser:
         self._digest.update(self._buffer[:size])
         del self._buffer[:size]
 
-    def _records(self, packed: bytes) -> list[tuple[bytes, bytes]]:
+    def _decode_records(self, packed: bytes) -> list[tuple[bytes, bytes]]:
         try:
             flat = msgpack.unpackb(packed, use_list=True, max_ext_len=0, max_map_len=0, max_str_len=0)
         except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:

@@ -286,7 +286,7 @@ def _open_store(
         undo.callback(backend.close)
         undo.callback(journal.close)
         machine = StateMachine(backend)
-        _require_cluster(path, machine)
+        _require_raft_store(path, machine)
         snapshots = FileSnapshots(directory, backend, machine)
         undo.callback(snapshots.close)
         stages = FileStagedStates(directory, backend)
@@ -389,7 +389,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
     return backend, journal
 
 
-def _require_cluster(path: Path, machine: StateMachine) -> None:
+def _require_raft_store(path: Path, machine: StateMachine) -> None:
     """Raise StoreCorrupt for a store without a configuration: a standalone store has a different journal format."""
     if machine.applied_index and machine.backend.get(MEMBERS_KEY) is None:
         raise StoreCorrupt(

@@ -124,7 +124,7 @@ class TransportAdapter:
         """Forward vote messages. Drop pysyncobj's acks, because entries are acknowledged only once they are durable."""
         match message:
             case {"type": "request_vote", "term": term, "last_log_index": index, "last_log_term": last_term}:
-                self._duties.request_vote(node.id, term, index, last_term)
+                self._duties.send_vote_request(node.id, term, index, last_term)
             case {"type": "response_vote", "term": term}:
                 self._duties.grant_vote(node.id, term)
             case {"type": "next_node_idx"}:
@@ -191,14 +191,14 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             dynamicMembershipChange=False,
             fullDumpFile=None,
             password=None,
-            onStateChanged=self._state_changed,
+            onStateChanged=self._on_state_changed,
         )
         super().__init__(Node(place.name), [], conf, transport=TransportAdapter(duties), nodeClass=Node)
         require_private_names(instance=self)
         self.applied_index = place.machine.applied_index
         self.opening_index = 0
 
-    def _state_changed(self, old: int, new: int) -> None:
+    def _on_state_changed(self, old: int, new: int) -> None:
         self.is_leader = new == LEADER
         if old == LEADER:
             self._duties.on_lost_leadership()

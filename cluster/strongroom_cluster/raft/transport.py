@@ -168,9 +168,9 @@ class MTLSTransport:
     def _dial_all(self) -> None:
         for name in self._addresses:
             if name not in self._dialers:
-                self._dialers[name] = asyncio.get_running_loop().create_task(self._keep_dialed(name))
+                self._dialers[name] = asyncio.get_running_loop().create_task(self._keep_connected(name))
 
-    async def _keep_dialed(self, peer: str) -> None:
+    async def _keep_connected(self, peer: str) -> None:
         """Dial a peer whenever it is disconnected. The lower ID waits longer, because the other's connection wins."""
         timings = self._timings
         wait = timings.reconnect_seconds if self.name > peer else 3 * timings.reconnect_seconds
@@ -352,7 +352,7 @@ class _Link(asyncio.Protocol):
                 if len(buffer) - at - _LENGTH_BYTES < size:
                     break
                 at += _LENGTH_BYTES + size
-                self._take(bytes(buffer[at - size : at]))
+                self._handle_frame(bytes(buffer[at - size : at]))
         except MessageInvalid as error:
             self._owner.refusals.report_rejection(str(error), self.peer)
             self.abort()
@@ -369,7 +369,7 @@ class _Link(asyncio.Protocol):
             self._owner.refusals.report_rejection("no greeting in time", self.peer)
             self.abort()
 
-    def _take(self, body: bytes) -> None:
+    def _handle_frame(self, body: bytes) -> None:
         if self._has_greeted:
             traffic = self.traffic
             traffic.messages_received += 1

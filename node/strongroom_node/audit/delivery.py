@@ -95,7 +95,7 @@ class DeviceDelivery:
                     self._executor, self._deliver_chunk, sink
                 )
             except (SinkFailed, BadRequest, OSError) as error:
-                await self._sleep(error)
+                await self._back_off_after_failure(error)
             else:
                 await self._finish_delivery(began, end)
 
@@ -132,7 +132,7 @@ class DeviceDelivery:
             self._behind_since = None if has_all else began
             await asyncio.sleep(compute_delay(self._delivered))
 
-    async def _sleep(self, error: Exception) -> None:
+    async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]
         if reason != self.refusal:
             _log.error("audit device takes nothing, its records are kept", device=self.path, reason=reason)

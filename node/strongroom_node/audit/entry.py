@@ -104,12 +104,12 @@ class EntryBuilder:
             or common.identity_policies != request.identity_policies
             or not request.is_allowed
         ):
-            common = self._build_common(key, request)
+            common = self._build_common_members(key, request)
         particulars = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
         beginning = b"%b,%b" % (particulars[:-1], common.request)
-        return SharedPart(common, _complete_object(beginning, self._format_request(request, headers)))
+        return SharedPart(common, _complete_json_object(beginning, self._format_request(request, headers)))
 
     def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
@@ -124,7 +124,7 @@ class EntryBuilder:
         if request.auth is None and response is not None and response.auth is not None:
             auth = _encode(self._format_issued_token(response.auth))  # a login: the caller is known only now
         start = f'{{"time":"{time}","type":"response","auth":'.encode()
-        response_json = _complete_object(shared.common.response, self._format_response(request, response, error))
+        response_json = _complete_json_object(shared.common.response, self._format_response(request, response, error))
         return b"".join(
             (start, auth, b',"request":', shared.request, b',"response":', response_json, _encode_error(error), b"}")
         )
@@ -146,7 +146,7 @@ class EntryBuilder:
 
     # --- the request
 
-    def _build_common(self, key: tuple[object, ...], request: Request) -> _Common:
+    def _build_common_members(self, key: tuple[object, ...], request: Request) -> _Common:
         caller, mount = request.auth, request.mount
         auth: dict[str, Any] = {"token_type": "default"}
         shared_request: dict[str, Any] = {"namespace": {"id": "root"}}
@@ -216,7 +216,7 @@ class EntryBuilder:
             return {"data": {"error": self._hash_text(error)}} if error else {}
         members: dict[str, Any] = {}
         if response.data is not None:
-            members["data"] = self._hash_data(request, response.data, response.source)
+            members["data"] = self._hash_response_data(request, response.data, response.source)
         elif response.raw is not None:
             members["data"] = self._format_raw_response(response.raw)
         if response.auth is not None:
@@ -229,7 +229,7 @@ class EntryBuilder:
             members["wrap_info"] = self._format_wrap_info(response.wrap_info)
         return members
 
-    def _hash_data(self, request: Request, data: dict[str, Any], source: object) -> Any:
+    def _hash_response_data(self, request: Request, data: dict[str, Any], source: object) -> Any:
         """Hash response data for an entry. The result is cached, because hashing is slow and secrets are reread."""
         mount = request.mount
         cached = self._told.get(request.path)
@@ -322,7 +322,7 @@ def _format_mount(mount: Mount) -> dict[str, Any]:
     }
 
 
-def _complete_object(beginning: bytes, more: dict[str, Any]) -> bytes:
+def _complete_json_object(beginning: bytes, more: dict[str, Any]) -> bytes:
     """Complete a JSON object: `beginning` holds encoded members, each followed by a comma; `more` is unencoded."""
     return beginning + _encode(more)[1:] if more else beginning.rstrip(b",") + b"}"
 

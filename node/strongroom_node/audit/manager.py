@@ -179,7 +179,7 @@ class AuditManager:
             self._changed.clear()
             try:
                 if self.spool.is_full:
-                    self.spool.check_capacity()
+                    self.spool.update_is_full()
                 if not self._barrier.is_sealed:
                     self._reconcile_deliveries(self.table.all())
                     if monotonic() >= self._anchored_at + ANCHOR_INTERVAL_SECONDS:

@@ -98,7 +98,7 @@ class _Record(msgspec.Struct):
 _DECODER: Final = msgspec.json.Decoder(_Record)
 
 
-def get_file_path(device: AuditDevice) -> str:
+def get_searchable_file_path(device: AuditDevice) -> str:
     """Return the path of a device's file, or "" if it has none that can be searched."""
     path = device.options.get("file_path") or device.options.get("path", "")
     return path if device.type == "file" and path not in _NO_FILE else ""
@@ -107,7 +107,7 @@ def get_file_path(device: AuditDevice) -> str:
 def search_device(device: AuditDevice, folders: AllowedDirectories, query: SearchQuery) -> SearchResult:
     """Search this node's file of a device. This blocks, so run it on a thread. Failures are returned in `error`."""
     try:
-        root, components = folders.split_path(get_file_path(device))
+        root, components = folders.split_path(get_searchable_file_path(device))
         folder = open_subdirectory(root, components[:-1])
         try:
             file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)

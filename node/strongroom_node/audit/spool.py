@@ -76,7 +76,7 @@ class Spool:
         self.end = SpoolPosition()
         """The end of the last durable line."""
         self.is_full = False
-        """Whether the backlog is too large to accept more records. `check_capacity` updates it."""
+        """Whether the backlog is too large to accept more records. `update_is_full` updates it."""
         # O_DSYNC writes and syncs in one system call. With two calls, the thread would wait for the GIL in between.
         self._flags = _FLAGS | (0 if volatile else os.O_DSYNC)
         self._segment_bytes, self._bytes_max = segment_bytes, bytes_max
@@ -136,7 +136,7 @@ class Spool:
         with self._sizes_lock:
             return sum(self._sizes.values())
 
-    def check_capacity(self) -> None:
+    def update_is_full(self) -> None:
         """Update `is_full` from the size of the spool and the free space."""
         size = self.size
         self.is_full = size > self._bytes_max or (size > _PILED_BYTES and free_bytes(self.folder) < FREE_BYTES_MIN)
@@ -162,7 +162,7 @@ class Spool:
 
     def write(self, chained: EncodedRecords) -> None:
         """Write records atomically and durably. Raises OSError."""
-        self.check_capacity()
+        self.update_is_full()
         if self._file < 0 or self.end.offset >= self._segment_bytes:
             self._start_segment()
         self._append_data(chained.data)
@@ -248,7 +248,7 @@ class Spool:
                 self._get_segment_path(number).unlink(missing_ok=True)
                 del self._sizes[number]
         if numbers:
-            self.check_capacity()
+            self.update_is_full()
 
     def _get_segment_path(self, number: int) -> Path:
         return self.folder / f"{number:016d}{_SUFFIX}"

@@ -30,7 +30,7 @@ def with_default_copy_path(config: ServerConfig, environ: Mapping[str, str]) -> 
 def claim_legacy_directory(directory: Path, config: ServerConfig) -> None:
     """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
     if directory == _locate_legacy_directory():
-        replace_file(directory / _OWNER_FILE, _hash_node(config).encode())
+        replace_file(directory / _OWNER_FILE, _compute_node_fingerprint(config).encode())
 
 
 def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
@@ -38,7 +38,7 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
         return Path(state)
     if os.access(_CONTAINER_FOLDER, os.W_OK | os.X_OK):
         return _CONTAINER_FOLDER
-    legacy, node = _locate_legacy_directory(), _hash_node(config)
+    legacy, node = _locate_legacy_directory(), _compute_node_fingerprint(config)
     own = legacy.with_name(f"{legacy.name}-{node}")
     # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
     return legacy if not own.exists() and _is_available(legacy, node) else own
@@ -48,7 +48,7 @@ def _locate_legacy_directory() -> Path:
     return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
 
 
-def _hash_node(config: ServerConfig) -> str:
+def _compute_node_fingerprint(config: ServerConfig) -> str:
     """Identify a node by its database and its listener. The password is left out, because it changes."""
     settings = {} if config.storage is None else config.storage.settings
     try:

@@ -23,7 +23,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
 
 
 def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
-    if config.ha_storage is not None and not _has_lock(config):
+    if config.ha_storage is not None and not _provides_ha_lock(config):
         place = config.ha_storage.place
         yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', place)
     for name, place in locations.items():
@@ -33,7 +33,7 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
             yield ConfigNotice(f"{name} has no effect in this version", place)
 
 
-def _has_lock(config: ServerConfig) -> bool:
+def _provides_ha_lock(config: ServerConfig) -> bool:
     """Return whether `ha_storage` provides the HA lock. With other storage types, the nodes elect a leader directly."""
     kinds = [stanza.type for stanza in (config.storage, config.ha_storage) if stanza is not None]
     return kinds == ["postgresql", "consul"]

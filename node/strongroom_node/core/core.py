@@ -94,7 +94,7 @@ class Core:
             on_sealing=self._on_sealing,
             discard_root_token=parts.tokens.revoke_by_value,
             before_init=self._before_init,
-            succeed=self._renew_secrets,
+            succeed=self._build_rotation_records,
             facts=lambda: status.get_node_info(parts, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
@@ -210,7 +210,7 @@ class Core:
             await self.parts.barrier.keyring.maintain()
             await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
-    async def _renew_secrets(self, root_key: bytes) -> Mapping[str, bytes | None]:
+    async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Return the records that replace, along with the root key, every secret that a former member could know."""
         return {
             **self.parts.tokens.build_rotation_records(),

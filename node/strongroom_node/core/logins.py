@@ -145,7 +145,7 @@ class LoginProcessor:
         parts = self._parts
         identity_policies = parts.identity.get_policies(entity_id) if entity_id else ()
         mount = parts.mounts.require_live(mount, path)
-        context = LoginContext(path, mount.config.token_type, parts.mounts.get_ttl_limits(mount))
+        context = LoginContext(path, mount.config.token_type, parts.mounts.get_mount_ttl_limits(mount))
         decided = draft_login_token(login, entity_id, identity_policies, context, parts.now())
         token, entry = await parts.tokens.create(decided.entry)
         response.auth = responses.build_auth(entry, token, identity_policies)

@@ -70,7 +70,7 @@ class Pipeline:
         if is_uneven and (request.declaration is None or not request.declaration.verbatim):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("a path has no empty segments")
-        if request.operation is _HEAD and not _has_head(request):
+        if request.operation is _HEAD and not _supports_head(request):
             raise UnsupportedOperation(verbs=VERBS)
         try:
             if request.path in parts.wrapping.PATHS:
@@ -79,17 +79,17 @@ class Pipeline:
             self._authenticate(request)
             if request.unread is not None:
                 await _read_body(request)
-            self._create_or_update(request, route)
+            self._resolve_create_or_update(request, route)
             try:
                 await self._authorize(request, route)
             finally:
                 if request.auth is not None and request.auth.num_uses and not request.written:
-                    await self._count_use(request)
+                    await self._consume_token_use(request)
             parts.quotas.check(request, route)
             if parts.audit.is_enabled:
                 await parts.audit.audit_request(request, acts=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
-            if response is not None and route is not None and _is_unfinished(request, response):
+            if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._finish(request, route, response)
         except BaseException as error:  # includes cancellation: earlier effects may persist
             if parts.audit.must_audit_response(request):
@@ -154,13 +154,13 @@ class Pipeline:
             raise PermissionDenied
         request.identity_policies = self._parts.identity.get_policies(entry.entity_id)
 
-    async def _count_use(self, request: Request) -> None:
+    async def _consume_token_use(self, request: Request) -> None:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
             request.auth = await self._parts.tokens.consume_use(request.auth)
 
-    def _create_or_update(self, request: Request, route: Route | None) -> None:
+    def _resolve_create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""
         declaration = request.declaration
         if declaration is None or declaration.exists is None or route is None:
@@ -223,7 +223,7 @@ class Pipeline:
         else:
             response.mount_type = route.mount.type
             if request.operation in LISTS and response.data is not None:
-                _check_list(response.data, request.page_limit)
+                _require_and_truncate_list(response.data, request.page_limit)
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
         return warn_of_ignored_fields(request, declaration, response)
@@ -270,7 +270,7 @@ class Pipeline:
     async def _finish(self, request: Request, route: Route, response: Response) -> Response:
         parts = self._parts
         if not route.type.built_in_mount_only:
-            _limit_headers(response, route.mount.config.allowed_response_headers)
+            _filter_response_headers(response, route.mount.config.allowed_response_headers)
         if response.login is not None:
             await self._logins.complete_login(request, route, response)
         if response.secret is not None and not response.secret.lease_id:
@@ -284,7 +284,7 @@ class Pipeline:
         return response
 
 
-def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
+def _filter_response_headers(response: Response, allowed: tuple[str, ...]) -> None:
     """Remove the response headers that the mount does not allow. Last-Modified and our warning always pass."""
     names = {WARNING_HEADER.lower(), "last-modified", *(name.lower() for name in allowed)}
     headers = response.headers
@@ -294,7 +294,7 @@ def _limit_headers(response: Response, allowed: tuple[str, ...]) -> None:
     response.headers = {name: value for name, value in headers.items() if name.lower() in names}
 
 
-def _check_list(data: dict[str, Any], limit: int) -> None:
+def _require_and_truncate_list(data: dict[str, Any], limit: int) -> None:
     """Truncate a list to the policy's page limit, as not every path accepts `limit`. Raises NotFound if empty."""
     names = data.get("keys")
     if not names:
@@ -319,7 +319,7 @@ async def _read_body(request: Request) -> None:
         request.unread = None
 
 
-def _has_head(request: Request) -> bool:
+def _supports_head(request: Request) -> bool:
     """Return whether the path supports HEAD. Checked before authentication, as the result is the same for everyone."""
     return request.declaration is not None and _HEAD in request.declaration.handlers
 
@@ -336,7 +336,7 @@ def _has_side_effects(request: Request, route: Route | None) -> bool:
     return declaration is None or declaration.where is not Where.ANY
 
 
-def _is_unfinished(request: Request, response: Response) -> bool:
+def _needs_postprocessing(request: Request, response: Response) -> bool:
     """Return whether the response still needs a token, a lease check, wrapping or header filtering. Most do not."""
     if response.login is not None or response.secret is not None or response.headers:
         return True

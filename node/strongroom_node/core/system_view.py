@@ -53,11 +53,11 @@ class MountSystemView:
 
     def default_lease_ttl(self) -> float:
         """Return the mount's default lease TTL in seconds."""
-        return self._services.mounts.get_ttl_limits(self._mount).default
+        return self._services.mounts.get_mount_ttl_limits(self._mount).default
 
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
-        return self._services.mounts.get_ttl_limits(self._mount).max
+        return self._services.mounts.get_mount_ttl_limits(self._mount).max
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
@@ -106,7 +106,7 @@ class MountSystemView:
         require_live = partial(mounts.require_live, mount, request.path)
         making = PendingCreation(wait_seconds, again_seconds)
         return self._services.intents.intend(
-            request, secret, mounts.get_ttl_limits(mount), require_live, making, system
+            request, secret, mounts.get_mount_ttl_limits(mount), require_live, making, system
         )
 
     def has_lease(self, lease_id: str) -> bool:

@@ -57,9 +57,9 @@ class CoreTokenSupport:
         mount = self._mounts.all()["auth/token/"]
         return await self._identity.ensure_entity(mount, alias, {}, is_typed=True)
 
-    def get_ttl_limits(self, path: str) -> TTLLimits:
+    def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path."""
-        return self._router.get_ttl_limits(path)
+        return self._router.get_mount_ttl_limits(path)
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
         """Let the auth method that issued a token approve its renewal, or reject it by raising."""

@@ -196,7 +196,7 @@ class LeaseIndex:
 
     # --- which secrets a token holds
 
-    def expire_secrets(self, tx: Transaction, token: str, now: float, limit: int) -> int:
+    def expire_token_leases(self, tx: Transaction, token: str, now: float, limit: int) -> int:
         """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means all are done."""
         index_tx = tx.at(self.view)
         keys = index_tx.walk(f"token/{token}", limit=limit)

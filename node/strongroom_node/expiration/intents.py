@@ -192,7 +192,7 @@ class LeaseIntent:
     async def drop(self, write: Write | None = None) -> None:
         """Delete the intent, unless it has been claimed or revoked."""
         with self._index.view.transaction() as tx:
-            if self._begun is not None and self._is_untouched(tx):
+            if self._begun is not None and self._is_intent_unchanged(tx):
                 self._index.delete(tx, self._begun)
                 self._write_engine_records(tx, write)
         await tx.commit()
@@ -203,13 +203,13 @@ class LeaseIntent:
             self._require_live()
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
-            if self._begun is not None and not self._is_untouched(tx):
+            if self._begun is not None and not self._is_intent_unchanged(tx):
                 raise Unavailable(INTENT_LOST)
             self._index.put(tx, lease, self._begun)
             self._write_engine_records(tx, write)
         await tx.commit()
 
-    def _is_untouched(self, tx: Transaction) -> bool:
+    def _is_intent_unchanged(self, tx: Transaction) -> bool:
         """Return whether the stored intent is unchanged, and so neither claimed nor revoked."""
         return self._begun is not None and tx.get("id/" + self.lease_id) == encode_lease(self._begun)
 

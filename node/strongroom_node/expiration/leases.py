@@ -166,7 +166,7 @@ class LeaseStore:
                 raise error
             await self.removal.delete_revoked([lease_id], force=True)
 
-    async def revoke_later(self, *lease_ids: str) -> None:
+    async def schedule_revocation(self, *lease_ids: str) -> None:
         """Make leases due immediately, for the worker to revoke. Tokens are revoked before this returns."""
         tokens = []
 
@@ -189,7 +189,7 @@ class LeaseStore:
         """
         prefix = prefix.strip("/")
         if self.get_stored(prefix) is not None:
-            await (self.revoke(prefix, force=force) if sync or force else self.revoke_later(prefix))
+            await (self.revoke(prefix, force=force) if sync or force else self.schedule_revocation(prefix))
             return
         directory = f"{prefix}/" if prefix else ""
         after = ""
@@ -198,7 +198,7 @@ class LeaseStore:
             if sync or force:
                 await self._revoke_leases(lease_ids, force=force)
             else:
-                await self.revoke_later(*lease_ids)
+                await self.schedule_revocation(*lease_ids)
             after = names[-1]
 
     async def _revoke_leases(self, lease_ids: list[str], *, force: bool) -> None:

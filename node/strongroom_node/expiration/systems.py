@@ -131,13 +131,13 @@ class RevocationQueues:
                 if not batch:
                     is_empty = True
                     break
-                if intents := [lease for lease in batch if self._must_wait(lease)]:
+                if intents := [lease for lease in batch if self._must_wait_for_intent(lease)]:
                     self.running.begin(f"{key}/intents", self._wait_for_intents(intents))
-                    if not (batch := [lease for lease in batch if not self._must_wait(lease)]):
+                    if not (batch := [lease for lease in batch if not self._must_wait_for_intent(lease)]):
                         continue
                 try:
                     await self._index.turns.wait_for_slot()
-                    await self._log_lag(key, queue, batch)
+                    await self._warn_if_late(key, queue, batch)
                     results = await self._removal.revoke_batch(batch, exactly=True, has_waited=True)
                 finally:
                     self._known.difference_update(lease.id for lease in batch)
@@ -154,7 +154,7 @@ class RevocationQueues:
             if is_empty:
                 del self._queues[key]
 
-    def _must_wait(self, lease: Lease) -> bool:
+    def _must_wait_for_intent(self, lease: Lease) -> bool:
         making = lease.making
         return making is not None and making.wait_seconds > 0 and not (making.is_claimed and lease.id in self._waited)
 
@@ -220,7 +220,7 @@ class RevocationQueues:
                 {lease_id: f"failed to revoke entry: {error}" for lease_id, error in errors.items()}
             )
 
-    async def _log_lag(self, key: str, queue: SystemQueue, batch: list[Lease]) -> None:
+    async def _warn_if_late(self, key: str, queue: SystemQueue, batch: list[Lease]) -> None:
         """Warn if a batch is late. Unreachable systems and failed attempts have warnings of their own."""
         now = self._now()
         expiries = [lease.expire_time for lease in batch if lease.making is None and not lease.attempts]

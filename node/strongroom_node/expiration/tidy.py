@@ -34,17 +34,17 @@ class LeaseTidy:
             with self._index.view.transaction() as tx:
                 for lease_id in lease_ids:
                     try:
-                        changed += self._check_lease(tx, lease_id, orphaned)
+                        changed += self._check_and_repair_lease(tx, lease_id, orphaned)
                     except DECODE_ERRORS:
                         _log.error("record cannot be read, left as it is", lease_id=lease_id)
             await tx.commit()
             if orphaned:
-                await self._leases.revoke_later(*orphaned)
+                await self._leases.schedule_revocation(*orphaned)
             await asyncio.sleep(0)
             after = lease_ids[-1]
         return changed + await self._repair_token_index()
 
-    def _check_lease(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
+    def _check_and_repair_lease(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
         """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
         packed = tx.get("id/" + lease_id)
         if packed is None:

@@ -77,7 +77,7 @@ class Autopilot:
 
     def state(self) -> dict[str, Any]:
         """Return the response data of `sys/storage/raft/autopilot/state`."""
-        peers, health = self._check_members(), self._health
+        peers, health = self._update_member_health(), self._health
         peers_by_id = {peer.node_id: peer for peer in peers if peer.node_id in health}
         servers = {node_id: self._format_server(peer, health[node_id]) for node_id, peer in peers_by_id.items()}
         return {
@@ -90,7 +90,7 @@ class Autopilot:
             "servers": servers,
         }
 
-    def _check_members(self) -> list[PeerStatus]:
+    def _update_member_health(self) -> list[PeerStatus]:
         """Return the leader's current view of the members and update their health."""
         peers = [
             PeerStatus(
@@ -108,7 +108,7 @@ class Autopilot:
 
     async def _reconcile_members(self) -> None:
         try:
-            peers = self._check_members()
+            peers = self._update_member_health()
             decision = choose_membership_change(peers, self._health, self.config(), self._monotonic())
             if isinstance(decision, PromoteLearner):
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))

@@ -189,8 +189,8 @@ class RaftCluster:
 
     async def on_became_active(self) -> None:
         """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
-        await self.authority.maintain(self._build_own_record())
-        self._renew()
+        await self.authority.maintain(self._list_node_records())
+        self._renew_certificate()
         self.roster.reset_echo_times()
         await self.store_node_record(self.facts.node_id, self.authority.add_trust_report(self._own))
 
@@ -208,11 +208,11 @@ class RaftCluster:
     async def _run_echo_loop(self) -> None:
         while True:
             try:
-                self._renew()
+                self._renew_certificate()
                 record = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
                     await self.store_node_record(self.facts.node_id, record)
-                    await self.authority.maintain(self._build_own_record())
+                    await self.authority.maintain(self._list_node_records())
                 else:
                     await self.gateway.send(ECHO, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
@@ -254,11 +254,11 @@ class RaftCluster:
             return ForwardedResponse({}, self.facts.cluster_address.encode())
         return await self.succession.handle_message(request)
 
-    def _build_own_record(self) -> list[NodeRecord]:
+    def _list_node_records(self) -> list[NodeRecord]:
         """Return the stored record of every member."""
         return [self.roster.find(node_id) for node_id in self.log.members.addresses]
 
-    def _renew(self) -> None:
+    def _renew_certificate(self) -> None:
         if self._certificate.renew():
             _log.info("certificate made", node_id=self.facts.node_id)
 
@@ -266,9 +266,9 @@ class RaftCluster:
         """Check whether the applied entries changed the keys or removed this node."""
         self.succession.refresh()
         if self.log.core.configuration.is_removed and self._judging is None:
-            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._confirm_removal)
+            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
 
-    def _confirm_removal(self) -> None:
+    def _seal_if_removed(self) -> None:
         """Seal this node if it is still missing from the configuration and no longer hears from a leader.
 
         A node that is catching up passes through configurations from before it joined, but its leader stays in contact.
@@ -277,7 +277,7 @@ class RaftCluster:
         if not self.log.core.configuration.is_removed:
             return
         if self.log.core.elections.is_following:
-            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._confirm_removal)
+            self._judging = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
         else:
             self._seal_node("this node was removed from its cluster")
 

@@ -17,8 +17,8 @@ from strongroom_node.ha.drill_record import (
     DrillKind,
     DrillRecord,
     Standbys,
-    check_cooldown,
-    check_tolerance,
+    find_cooldown_blocker,
+    find_tolerance_blocker,
     format_nodes,
 )
 from strongroom_node.ha.gateway import KIND, Gateway
@@ -126,12 +126,12 @@ class Drills:
     async def find_blocker(self) -> str:
         """Return why a drill would be rejected now, or an empty string."""
         async with self._lock:
-            return (await self._check_guards())[0]
+            return (await self._find_blocker_and_standbys())[0]
 
     async def start(self, kind: DrillKind, seconds: int, create_mount: Callable[[], Mount]) -> DrillRecord:
         """Enable the temporary mount and schedule the fault. Raises BadRequest if a guard rejects the drill."""
         async with self._lock:
-            blocker, standbys = await self._check_guards()
+            blocker, standbys = await self._find_blocker_and_standbys()
             if blocker:
                 raise BadRequest(f"drill rejected: {blocker}")
             await self._remove_mount()
@@ -176,17 +176,17 @@ class Drills:
             raise BadRequest("the outcome of a drill cannot be decoded") from error
         await self._store_outcome(drill_id, abort_reason)
 
-    async def _check_guards(self) -> tuple[str, Mapping[str, str]]:
+    async def _find_blocker_and_standbys(self) -> tuple[str, Mapping[str, str]]:
         """Return what blocks a drill, and the standbys that must stay up during it."""
         if self._cluster.restorer.is_busy:
             return _RESTORING, {}
-        if blocker := check_cooldown(self.read_latest(), self._now()):
+        if blocker := find_cooldown_blocker(self.read_latest(), self._now()):
             return blocker, {}
         standbys = self._cluster.list_standbys()
         # Autopilot needs ten seconds to notice a dead node, so each standby is also probed now.
         unavailable = standbys.unhealthy.union(await self._find_unreachable(standbys.addresses))
         available = {node_id: address for node_id, address in standbys.addresses.items() if node_id not in unavailable}
-        return check_tolerance(standbys, available), available
+        return find_tolerance_blocker(standbys, available), available
 
     async def _end_drill(self, abort_reason: str) -> None:
         record = self.read_latest()
@@ -218,7 +218,7 @@ class Drills:
     async def _run(self, record: DrillRecord, standbys: Mapping[str, str]) -> None:
         await asyncio.sleep(WARMUP_SECONDS)
         abort_reason = (
-            await self._check_standbys(standbys)
+            await self._describe_failed_standbys(standbys)
             or self._recheck_guards(record)
             or await self._inject_fault(record, standbys)
         )
@@ -255,12 +255,12 @@ class Drills:
         """Wait for `seconds`, or return the reason as soon as a standby fails."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                while not (failure := await self._check_standbys(standbys)):  # noqa: ASYNC110  -- probes are polls
+                while not (failure := await self._describe_failed_standbys(standbys)):  # noqa: ASYNC110  -- probes are polls
                     await asyncio.sleep(PROBE_INTERVAL_SECONDS)
                 return failure
         return ""
 
-    async def _check_standbys(self, standbys: Mapping[str, str]) -> str:
+    async def _describe_failed_standbys(self, standbys: Mapping[str, str]) -> str:
         unreachable = await self._find_unreachable(standbys)
         return f"another node failed: {format_nodes(unreachable, standbys)}" if unreachable else ""
 

@@ -56,7 +56,7 @@ class Standbys:
     unhealthy: frozenset[str] = frozenset()
 
 
-def check_cooldown(latest: DrillRecord | None, now: float) -> str:
+def find_cooldown_blocker(latest: DrillRecord | None, now: float) -> str:
     """Return why the latest drill blocks a new one, or an empty string."""
     if latest is None or latest.is_expired(now):
         return ""
@@ -69,7 +69,7 @@ def format_nodes(node_ids: Collection[str], addresses: Mapping[str, str]) -> str
     return ", ".join(f"{node_id} at {addresses[node_id]}" for node_id in node_ids)
 
 
-def check_tolerance(standbys: Standbys, available: Collection[str]) -> str:
+def find_tolerance_blocker(standbys: Standbys, available: Collection[str]) -> str:
     """Return why the cluster would not survive the loss of its active node, or an empty string."""
     if len(available) >= standbys.required:
         return ""

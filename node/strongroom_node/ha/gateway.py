@@ -103,7 +103,7 @@ class Gateway:
         """
         required_index = parse_required_index(request.headers, self._cluster_id)
         lead = self._log.active_term
-        goes = not lead and self._wants_active(request, required_index)
+        goes = not lead and self._should_forward(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         while True:
             if lead or not goes:
@@ -112,7 +112,7 @@ class Gateway:
                 except NotActive:
                     if _is_node_local(request):
                         raise
-                    goes = not lead or self._wants_active(request, required_index)
+                    goes = not lead or self._should_forward(request, required_index)
             elif not self.may_forward(request):
                 raise self._build_redirect()
             else:
@@ -179,7 +179,7 @@ class Gateway:
             lead = 0
         if required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
-        changes = self._track_changes(request)
+        changes = self._create_write_tracker(request)
         before = CURRENT_WRITES.set(changes)
         try:
             response = await self._run(request)
@@ -197,13 +197,13 @@ class Gateway:
             request.has_effect = request.has_effect or not changes.has_no_effect
         if lead or changes.basis is not None:
             await self._confirm_response(request, changes, lead, proof, deadline)
-        if self._log.era != changes.era and not _is_own_proof(request, changes):
+        if self._log.era != changes.era and not _can_skip_leadership_check(request, changes):
             # The request was authorized against one state and its response was read from another.
             raise Unavailable("a snapshot was restored during this request; retry it")
         request.index = changes.index
         return response
 
-    def _track_changes(self, request: Request) -> RequestWrites:
+    def _create_write_tracker(self, request: Request) -> RequestWrites:
         """Create the tracker for a request's writes, which are signed if the forwarding node will look for them."""
         lead, era = request.lead, self._log.era
         return (
@@ -223,7 +223,7 @@ class Gateway:
         """Wait until the writes that the request has read are committed and leadership is confirmed."""
         if changes.basis is not None:
             await changes.wait_for_seen_writes()
-        if lead and not _is_own_proof(request, changes):
+        if lead and not _can_skip_leadership_check(request, changes):
             await self._confirm_leadership(request, lead, proof, deadline)
 
     async def _confirm_leadership(
@@ -260,7 +260,7 @@ class Gateway:
 
     # Forwarding
 
-    def _wants_active(self, request: Request, required_index: RequiredIndex) -> bool:
+    def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
         """Return whether to forward a request without trying it locally.
 
         Reads of paths that only the active node serves are detected by the pipeline, which has to resolve the path
@@ -344,7 +344,7 @@ class Gateway:
         return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
 
 
-def _is_own_proof(request: Request, changes: RequestWrites) -> bool:
+def _can_skip_leadership_check(request: Request, changes: RequestWrites) -> bool:
     """Return whether a response needs no leadership check: the request wrote, or concerns only this node."""
     return not changes.has_no_effect or _is_node_local(request)
 

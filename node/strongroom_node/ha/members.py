@@ -80,7 +80,7 @@ class Membership:
         """Remove a node, or return False if it is not a member. The active node transfers leadership first."""
         if node_id not in self._log.members:
             return False
-        await self._hand_over_if_own(node_id)
+        await self._transfer_leadership_if_self(node_id)
         await self.change(lambda members: members.without(node_id) if node_id in members else members)
         await self._roster.delete_record(node_id)
         _log.info("node removed", node_id=node_id)
@@ -96,7 +96,7 @@ class Membership:
         """Make a node a permanent non-voter."""
         self.require_no_restore()
         self._require_member(node_id)
-        await self._hand_over_if_own(node_id)
+        await self._transfer_leadership_if_self(node_id)
         await self._roster.set_non_voter(node_id, non_voter=True)
         if node_id in self._log.members.voters:
             await self.change(lambda members: members.with_demoted(node_id))
@@ -106,7 +106,7 @@ class Membership:
         if node_id not in self._log.members:
             raise BadRequest(f'"{node_id[:128]}" is no member of the cluster')
 
-    async def _hand_over_if_own(self, node_id: str) -> None:
+    async def _transfer_leadership_if_self(self, node_id: str) -> None:
         """Transfer leadership if `node_id` is this node, then raise NotActive so that the new leader is called."""
         if node_id != self._own_id:
             return

@@ -67,7 +67,7 @@ class RootKeyDistributor:
         successor = self._barrier.keys.export_root_key(root_key)
         having = {own}
         for node_id in members.addresses:
-            if node_id != own and await self._request_root_key(node_id, NEXT_ROOT_KEY, successor):
+            if node_id != own and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
                 having.add(node_id)
         if 2 * len(having & set(members.voters)) <= len(members.voters) and self._barrier.all_read(HANDED_OVER):
             raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
@@ -115,7 +115,7 @@ class RootKeyDistributor:
             if request.header.get(KIND) == NEXT_ROOT_KEY[KIND]:
                 self._barrier.keys.import_root_key(request.payload)
                 self._heard = time.monotonic()
-            elif not await self._request_root_key(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
+            elif not await self._send_key_message(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
                 raise ForwardRejected("this member does not accept the root key at its address")
         except StorageError as error:
             raise ForwardRejected(str(error)) from error
@@ -130,12 +130,12 @@ class RootKeyDistributor:
                 self._lost("no member provides the current root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda each: each != log.leader):
-                if node_id != own and await self._request_root_key(node_id, ROOT_KEY_REQUEST, b""):
+                if node_id != own and await self._send_key_message(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
             await asyncio.sleep(_PAUSE_SECONDS)
         _log.info("root key taken over from another member")
 
-    async def _request_root_key(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
+    async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
         """Send a message to a member and return whether it was handled successfully."""
         address = self._store.log.members.addresses.get(node_id, "")
         try:

@@ -133,7 +133,7 @@ def build_request(
     operation = _WRITES.get(method)
     if operation is not None:
         if method == "PATCH":
-            _check_patch(headers.get("Content-Type", ""))
+            _require_merge_patch_type(headers.get("Content-Type", ""))
         if path.endswith("/"):
             raise WireError(400, "cannot write to a path ending in '/'")
         data = {}
@@ -189,7 +189,7 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     return Operation.READ
 
 
-def _check_patch(content_type: str) -> None:
+def _require_merge_patch_type(content_type: str) -> None:
     if content_type.split(";", 1)[0].strip().lower() != _MERGE_PATCH:
         raise WireError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
 

@@ -99,12 +99,12 @@ async def _write_chunks(
             connection.deadline = pace.deadline(loop.time())
             while connection.stalled is not None and connection.state is not states.DISCONNECTED:
                 await connection.stalled.wait()
-            _require_client(connection)
+            _require_connected_client(connection)
             pace.pause(loop.time())
             connection.deadline = loop.time() + CHUNK_TIMEOUT_SECONDS
             chunk = await anext(rest, None)
             pace.resume(loop.time())
-            _require_client(connection)
+            _require_connected_client(connection)
             if chunk is None or (not chunk and listener.is_draining):
                 break
             pace.record_bytes(len(chunk))
@@ -116,7 +116,7 @@ async def _write_chunks(
         chunks.close()
 
 
-def _require_client(connection: "HTTPConnection") -> None:
+def _require_connected_client(connection: "HTTPConnection") -> None:
     if connection.state is states.DISCONNECTED:
         raise _ClientDisconnected
 

@@ -45,7 +45,7 @@ class DevCertificates:
             self.folder.rmdir()
 
 
-def random_root_token() -> str:
+def generate_root_token() -> str:
     """Generate a root token for a dev server that was not given one."""
     return f"hvs.{random_base62(_TOKEN_CHARACTERS)}"
 

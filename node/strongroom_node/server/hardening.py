@@ -46,7 +46,7 @@ def raise_file_limit() -> int:
     return max(soft - FILES_RESERVED, _CONNECTIONS_MIN)
 
 
-def require_lockable() -> None:
+def require_lockable_memory() -> None:
     """Raise MemoryLockFailed unless memory can be locked without a limit.
 
     Under a limit, locking would succeed at first, but growing the store's memory map would fail later.
@@ -58,13 +58,13 @@ def require_lockable() -> None:
 
 def lock_memory() -> None:
     """Keep every page this process touches out of swap. Raises MemoryLockFailed."""
-    require_lockable()
+    require_lockable_memory()
     libc = _load_libc()
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) != 0:
         raise MemoryLockFailed(os.strerror(ctypes.get_errno()))
 
 
-def unlock_files(directory: Path) -> int:
+def unlock_file_mappings(directory: Path) -> int:
     """Unlock the memory maps of files under a directory, and return their number.
 
     They hold only ciphertext and may be larger than memory.
@@ -80,10 +80,10 @@ def unlock_files(directory: Path) -> int:
     return count
 
 
-async def keep_files_unlocked(directory: Path) -> None:
+async def keep_file_mappings_unlocked(directory: Path) -> None:
     """Unlock the maps periodically, because they grow. Runs until canceled."""
     while True:
-        unlock_files(directory)
+        unlock_file_mappings(directory)
         await asyncio.sleep(UNLOCK_INTERVAL_SECONDS)
 
 

@@ -27,7 +27,9 @@ class MigrationFailed(Exception):
 def migrate(paths: Sequence[str], environ: Mapping[str, str]) -> str:
     """Copy `storage_source` to `storage_destination`, and return a summary. Raises MigrationFailed."""
     try:
-        source, destination = (read_storage(paths, environ, f"storage_{name}") for name in ("source", "destination"))
+        source, destination = (
+            read_storage_stanza(paths, environ, f"storage_{name}") for name in ("source", "destination")
+        )
         return asyncio.run(_copy_storage(source, destination))
     except (ConfigInvalid, StorageError, OSError) as error:
         raise MigrationFailed(str(error)) from error
@@ -41,7 +43,7 @@ async def _copy_storage(source: tuple[str, ServerConfig], destination: tuple[str
         return f'Everything up to entry {state.at} of storage "{source[0]}" is in storage "{destination[0]}" now.'
 
 
-def read_storage(paths: Sequence[str], environ: Mapping[str, str], name: str) -> tuple[str, ServerConfig]:
+def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: str) -> tuple[str, ServerConfig]:
     """Return the storage type of the stanza called `name`, and a configuration that uses it. Raises ConfigInvalid."""
     found: StorageConfig | None = None
     cluster_addr = ""

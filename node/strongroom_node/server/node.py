@@ -41,7 +41,7 @@ from strongroom_node.server.plan import (
     build_core_config,
     build_metrics_settings,
     get_storage_directory,
-    read_plan,
+    load_server_plan,
 )
 from strongroom_node.server.preflight import check_cluster_prerequisites
 from strongroom_node.server.seals import SealReloader, create_seals
@@ -126,7 +126,7 @@ class ServerNode:
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
             log_levels=self._log.levels,
             set_log_level=self._set_log_level,
-            follow_log=lambda level, style: LogStream(self._log, level, FORMATS[style], self._renew_workers),
+            follow_log=lambda level, style: LogStream(self._log, level, FORMATS[style], self._reload_worker_settings),
             reload=self._reload_subsystem,
         )
 
@@ -177,7 +177,7 @@ class ServerNode:
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
         if self.is_locked and self.folder is not None:
-            self._background.start("unlock", partial(hardening.keep_files_unlocked, self.folder))
+            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.folder))
         return share
 
     def fail(self, error: BaseException) -> None:
@@ -230,7 +230,7 @@ class ServerNode:
             return
         self.is_locked = True
         if self.folder is not None:
-            hardening.unlock_files(self.folder)
+            hardening.unlock_file_mappings(self.folder)
 
     def _list_pids(self) -> list[int]:
         """Return the PIDs of this node's processes, this one first."""
@@ -238,9 +238,9 @@ class ServerNode:
 
     def _set_log_level(self, level: str, name: str) -> None:
         self._log.set_level(level, name)
-        self._renew_workers()
+        self._reload_worker_settings()
 
-    def _renew_workers(self) -> None:
+    def _reload_worker_settings(self) -> None:
         if self.workers is not None:
             self.workers.reload_settings()
 
@@ -250,7 +250,7 @@ class ServerNode:
         """Reread the configuration and apply the reloadable settings. On failure, log the reason and return False."""
         self._log.reopen()
         try:
-            plan = read_plan(self.options, environ, is_reload=True)
+            plan = load_server_plan(self.options, environ, is_reload=True)
         except ConfigInvalid as error:
             for detail in error.details:
                 _log.warning(detail)
@@ -288,7 +288,7 @@ class ServerNode:
                 listener.apply_settings(before)
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
         log_unusable_certificates(self.listeners, self.core.now())
-        self._renew_workers()
+        self._reload_worker_settings()
         return is_good
 
     def _merge_reloadable_settings(self, running: ListenerSettings, config: ListenerConfig) -> ListenerSettings:

@@ -36,7 +36,7 @@ class ServerPlan:
     loaded: LoadedConfig
 
 
-def read_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: bool = False) -> ServerPlan:
+def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_reload: bool = False) -> ServerPlan:
     """Load the configuration and apply the flags. Raises ConfigInvalid with file, line and column."""
     try:
         base = build_dev_config(options.dev_listen_address) if options.dev else None

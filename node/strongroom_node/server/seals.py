@@ -20,7 +20,7 @@ def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal,
 
     Raises SealConfigInvalid.
     """
-    active = _find_active(stanzas)
+    active = _find_active_seal_stanza(stanzas)
     disabled = next((stanza for stanza in stanzas if stanza.disabled), None)
     seal = create_seal(active.type, active.settings)
     if seal.stores_keys:
@@ -37,11 +37,13 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], keeper: SealManager, metrics: Metrics) -> None:
         self._keeper = keeper
         self._metrics = metrics
-        self._stanzas = [(keeper.key_store.seal, _find_active(stanzas))]  # of the seal in use and of the staged one
+        self._stanzas = [
+            (keeper.key_store.seal, _find_active_seal_stanza(stanzas))
+        ]  # of the seal in use and of the staged one
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
-        keeper, stanza = self._keeper, _find_active(stanzas)
+        keeper, stanza = self._keeper, _find_active_seal_stanza(stanzas)
         self._stanzas = [entry for entry in self._stanzas if entry[0] is keeper.key_store.seal]
         keeper.stage_seal(None)
         if any(stanza == running for _, running in self._stanzas):
@@ -57,5 +59,5 @@ class SealReloader:
         return True
 
 
-def _find_active(stanzas: Sequence[SealConfig]) -> SealConfig:
+def _find_active_seal_stanza(stanzas: Sequence[SealConfig]) -> SealConfig:
     return next((stanza for stanza in stanzas if not stanza.disabled), SealConfig())

@@ -19,9 +19,9 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process.notify import READY, STOPPING, notify, reloading
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.server import banner, hardening, tuning
-from strongroom_node.server.development import DevCertificates, generate_certificates, random_root_token, with_tls
+from strongroom_node.server.development import DevCertificates, generate_certificates, generate_root_token, with_tls
 from strongroom_node.server.node import ServerNode
-from strongroom_node.server.plan import ServerPlan, build_log_settings, read_plan
+from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan
 from strongroom_node.server.registrations import create_publishers, create_state_reader
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage.errors import StorageError
@@ -38,7 +38,7 @@ def run(options: ServerOptions) -> int:
         return _report_failure("recovery mode is not available in this version")
     os.umask(UMASK)
     try:
-        plan = read_plan(options, os.environ)
+        plan = load_server_plan(options, os.environ)
     except ConfigInvalid as error:
         return _report_failure("\n".join((f"error loading configuration: {error}", *error.details)))
     certificates = generate_certificates(options.dev_tls_cert_dir, options.dev_tls_sans) if options.dev_tls else None
@@ -74,7 +74,7 @@ async def _serve_node(
     log.capture_loop_exceptions(loop)
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
-    root_token = (options.dev_root_token_id or random_root_token()) if options.dev else ""
+    root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token)
     published = LoopSupervisor()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -123,12 +123,12 @@ def _print_banner(node: ServerNode, share: str, root_token: str, certificates: D
     if not node.options.dev:
         return
     if node.options.dev_stores_token:
-        _store_token(root_token)
+        _save_root_token(root_token)
     ca_file = "" if certificates is None else str(certificates.ca)
     _print_line(banner.format_dev_banner(node.address, share, root_token, ca_file, has_ui=node.config.ui))
 
 
-def _store_token(root_token: str) -> None:
+def _save_root_token(root_token: str) -> None:
     home = os.environ.get("HOME", "")
     if not home:
         return

@@ -11,11 +11,11 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.schema import build_statements
 from strongroom_cluster.postgresql.store import PostgresqlSettings
-from strongroom_cluster.postgresql.transfer import fill_database, open_database_state
+from strongroom_cluster.postgresql.transfer import import_state_into_database, open_database_state
 from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.store import open_store
-from strongroom_cluster.transfer import ExportedState, TransferRejected, fill_directory, open_state
+from strongroom_cluster.transfer import ExportedState, TransferRejected, import_state_into_directory, open_state
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.membership import build_raft_settings
@@ -51,7 +51,7 @@ async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]
 
 
 async def _fill_file(config: ServerConfig, state: ExportedState) -> None:
-    fill_directory(_require_directory(config), state)
+    import_state_into_directory(_require_directory(config), state)
 
 
 def _require_raft_settings(config: ServerConfig) -> RaftSettings:
@@ -91,7 +91,7 @@ async def _fill_raft(config: ServerConfig, state: ExportedState) -> None:
     """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
     settings = _require_raft_settings(config)
     members = Members({settings.node_id: settings.address}, format=LATEST_FORMAT)
-    fill_directory(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
+    import_state_into_directory(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
 
 
 def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
@@ -110,7 +110,7 @@ def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
 
 
 async def _fill_database(config: ServerConfig, state: ExportedState) -> None:
-    await fill_database(_build_database_settings(config), state)
+    await import_state_into_database(_build_database_settings(config), state)
 
 
 TRANSFERS: Final = {

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.audit.search import SearchQuery, SearchResult, get_file_path, search_device
+from strongroom_node.audit.search import SearchQuery, SearchResult, get_searchable_file_path, search_device
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.ha.gateway import KIND
@@ -126,7 +126,9 @@ def _parse_time(request: Request, name: str) -> float:
 
 
 def _select_device(engine: "SystemEngine", request: Request) -> str:
-    devices = sorted(path for path, device in engine.core.auditing.table.all().items() if get_file_path(device))
+    devices = sorted(
+        path for path, device in engine.core.auditing.table.all().items() if get_searchable_file_path(device)
+    )
     if not devices:
         raise BadRequest("no audit device writes to a file; enable one with: audit enable file file_path=PATH")
     name: str = request.get("device", "").strip("/")

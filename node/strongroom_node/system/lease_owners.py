@@ -177,7 +177,7 @@ async def revoke_owner(engine: "SystemEngine", request: Request) -> Response:
     secrets = [lease.id for lease in leases if not lease.is_token]
     lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
     for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
-        await engine.parts.leases.revoke_later(*lease_ids[start : start + REVOKE_BATCH_LEASES])
+        await engine.parts.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
     return Response(data={"tokens": len(tokens), "secrets": len(secrets), "next": cursor}, warnings=warnings)
 
 

@@ -67,7 +67,7 @@ async def renew_lease(engine: "SystemEngine", request: Request) -> Response | No
         _parse_lease_id(request),
         increment,
         engine.parts.secrets.renew,
-        engine.parts.router.get_ttl_limits,
+        engine.parts.router.get_mount_ttl_limits,
         engine.parts.secrets.extend_expiry,
     )
 
@@ -78,7 +78,7 @@ async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | N
     if request.get("sync", True):
         await engine.parts.leases.revoke(lease_id)
         return None
-    await engine.parts.leases.revoke_later(lease_id)
+    await engine.parts.leases.schedule_revocation(lease_id)
     return Response(status=202)
 
 

@@ -103,7 +103,7 @@ def describe_mount(mount: Mount) -> dict[str, Any]:
 
 def describe_tune(parts: Components, mount: Mount) -> dict[str, Any]:
     """Describe a mount as its `tune` path returns it, with the effective lease TTLs."""
-    limits = parts.mounts.get_ttl_limits(mount)
+    limits = parts.mounts.get_mount_ttl_limits(mount)
     settings = {
         **_describe_config(mount),
         **describe_lockout(mount.config.user_lockout),

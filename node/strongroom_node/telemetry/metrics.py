@@ -155,20 +155,20 @@ class Metrics:
         self.counter(f"seal.{operation}.error").add(float(is_failed))
         self.summary(f"seal.{operation}.time").observe(seconds * _MILLISECONDS)
 
-    def snapshot_saved(self, name: str, seconds: float, size: int) -> None:
+    def record_snapshot_saved(self, name: str, seconds: float, size: int) -> None:
         """Count a snapshot that the schedule `name` has saved."""
         self.summary("autosnapshots.save.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)
         self.gauge("autosnapshots.snapshot.size", size, snapshot_config_name=name)
 
-    def snapshot_failed(self, name: str) -> None:
+    def record_snapshot_failed(self, name: str) -> None:
         """Count a snapshot that the schedule `name` could not save."""
         self.counter("autosnapshots.save.errors", snapshot_config_name=name).add()
 
-    def snapshot_verified(self, name: str, result: str) -> None:
+    def record_snapshot_verified(self, name: str, result: str) -> None:
         """Count a verification of a snapshot of the schedule `name`."""
         self.counter("autosnapshots.verifications", result=result, snapshot_config_name=name).add()
 
-    def snapshots_rotated(self, name: str, seconds: float) -> None:
+    def record_snapshots_rotated(self, name: str, seconds: float) -> None:
         """Count a deletion of old snapshots by the schedule `name`."""
         self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)
 

@@ -61,7 +61,7 @@ async def _create_token(
         path=request.path,
         is_orphan_path=is_orphan_path,
         is_sudo=requested.needs_sudo and support.is_sudo(request),
-        limits=support.get_ttl_limits(request.path),
+        limits=support.get_mount_ttl_limits(request.path),
         now=engine.store.now(),
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
@@ -160,7 +160,7 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
     wished = await _resolve_renewal_ttls(engine, request, entry)
-    limits = engine.support.get_ttl_limits(entry.path)
+    limits = engine.support.get_mount_ttl_limits(entry.path)
 
     def decide(stored: TokenEntry) -> GrantedTTL:
         requested = msgspec.structs.replace(

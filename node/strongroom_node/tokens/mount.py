@@ -26,7 +26,7 @@ class TokenSupport(Protocol):
     async def resolve_entity_alias(self, alias: str) -> str:
         """Return the ID of the entity that has this alias on the token mount, creating the entity if needed."""
 
-    def get_ttl_limits(self, path: str) -> TTLLimits:
+    def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the default and maximum lease TTL of the mount that serves a path."""
 
     async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:

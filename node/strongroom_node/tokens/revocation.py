@@ -116,7 +116,7 @@ class TokenTree:
         Returns the cost and whether the deletion is complete. Work that exceeds `steps` continues in the next
         transaction.
         """
-        cost = self._index.expire_secrets(tx, key, self._now(), steps)
+        cost = self._index.expire_token_leases(tx, key, self._now(), steps)
         if cost >= steps:
             self._mark_revoked(tx, key, "tree", is_root=True)
             return cost, False

@@ -15,7 +15,7 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     name, warnings = request.fields["role_name"], list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")
-    maximum = engine.support.get_ttl_limits("auth/token/").max
+    maximum = engine.support.get_mount_ttl_limits("auth/token/").max
 
     def changed(before: TokenRole | None, request: Request) -> TokenRole:
         role, role_warnings = update_role(before or TokenRole(name=name), request, maximum)

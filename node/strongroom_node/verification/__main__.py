@@ -27,7 +27,7 @@ _NICENESS: Final = 5  # the node's requests come first
 def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRootKey) -> bytes:
     with suppress(hardening.MemoryLockFailed):  # it succeeds wherever it does for the node
         hardening.lock_memory()
-        hardening.unlock_files(scratch)
+        hardening.unlock_file_mappings(scratch)
     channel.write(encode_line(VerifierMessage(key_request=KeyRequest(stored.seal_type, stored.wrapped))))
     channel.flush()
     response = msgspec.json.decode(channel.readline(), type=KeyResponse)

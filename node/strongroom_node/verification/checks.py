@@ -8,7 +8,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from strongroom_cluster.archive.layout import ArchiveContents, is_sealed_by
+from strongroom_cluster.archive.layout import ArchiveContents, is_authenticated_by
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.core.mounts.table import MountTable
@@ -22,7 +22,7 @@ from strongroom_node.verification.boot import boot_mounts
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import RESERVED, is_bootstrap
+from strongroom_storage.entry import RESERVED, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 _PROGRESS_RECORDS: Final = 4096
@@ -83,7 +83,7 @@ def _unseal(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[Store
         raise VerificationFailed(FailureReason.WRONG_KEY, "the root key does not decrypt the keyring") from error
     except (BarrierUninitialized, FrameInvalid, StoreCorrupt) as error:
         raise VerificationFailed(FailureReason.CORRUPT, f"the snapshot cannot be unsealed: {error}") from error
-    if not is_sealed_by(root_key, contents.sums, contents.sealed):
+    if not is_authenticated_by(root_key, contents.sums, contents.sealed):
         message = "the snapshot was modified without its keys: the MAC of its checksums is invalid"
         raise VerificationFailed(FailureReason.MODIFIED, message)
 
@@ -106,7 +106,7 @@ def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callabl
     for position, (key, record) in enumerate(store.scan()):
         if not position % _PROGRESS_RECORDS:
             on_progress("Decrypting", position / store.record_count)
-        if key.startswith(RESERVED) or is_bootstrap(key):
+        if key.startswith(RESERVED) or is_bootstrap_key(key):
             continue
         verdict.records += 1
         try:

@@ -66,8 +66,8 @@ class WorkerHandlers:
             REQUEST[KIND]: self._handle_request,
             NODE_REQUEST[KIND]: self._handle_local_request,
             STARTUP[KIND]: self._build_startup_settings,
-            ROOT_KEY[KIND]: self._send_root_key,
-            SETTINGS[KIND]: self._send_settings,
+            ROOT_KEY[KIND]: self._export_root_key,
+            SETTINGS[KIND]: self._build_settings_response,
             REPORT[KIND]: self._record_report,
             RECORDS[KIND]: self._store_audit_records,
         }
@@ -124,11 +124,11 @@ class WorkerHandlers:
         )
         return ForwardedResponse({}, msgpack.encode(orders))
 
-    async def _send_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
         return ForwardedResponse({}, self._core.parts.barrier.keys.export_root_key())
 
-    async def _send_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _build_settings_response(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         return ForwardedResponse({}, msgpack.encode(self._collect_settings()))
 
     def _collect_settings(self) -> WorkerSettings:

@@ -64,12 +64,12 @@ class WorkerGateway(Gateway):
         """Return True: forwarding to the core process is always allowed."""
         return True
 
-    def _wants_active(self, request: Request, required_index: RequiredIndex) -> bool:
+    def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
         """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
         route = self._router.find(request.path)
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._where(request) is not Where.ANY
-        return super()._wants_active(request, required_index)
+        return super()._should_forward(request, required_index)
 
 
 class WorkerMetrics(Metrics):

@@ -50,13 +50,13 @@ class WorkerPool:
         self._processes: list[WorkerProcess] = []
         self._dealt = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        core.cluster.add_change_listener(self._publish_standing)
+        core.cluster.add_change_listener(self._publish_sole_writer_era)
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_begin.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
-        self._publish_standing()
+        self._publish_sole_writer_era()
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
         finally:
@@ -133,7 +133,7 @@ class WorkerPool:
         await process.run()
         self._backend.clear_stale_readers()
 
-    def _publish_standing(self) -> None:
+    def _publish_sole_writer_era(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
         is_certain = core.cluster.is_alone and not core.parts.barrier.is_sealed

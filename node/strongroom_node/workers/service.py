@@ -97,8 +97,8 @@ class WorkerService:
         if orders.locks_memory:
             self._lock_memory(Path(orders.store))
         mirror = MirrorStore(Path(orders.store), self._questions.request_read_index, lambda: self._board.standing)
-        mirror.log.on_applied.append(partial(self._follow_keys, mirror.barrier.keys.refresh))
-        mirror.log.on_replaced.append(partial(self._follow_keys, mirror.barrier.on_store_replaced))
+        mirror.log.on_applied.append(partial(self._refresh_keys, mirror.barrier.keys.refresh))
+        mirror.log.on_replaced.append(partial(self._refresh_keys, mirror.barrier.on_store_replaced))
         await mirror.start()
         mirror.barrier.unseal(orders.root_key)
         self._mirror = mirror
@@ -130,7 +130,7 @@ class WorkerService:
         except hardening.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
         else:
-            self._background.start("unlock", partial(hardening.keep_files_unlocked, store))
+            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, store))
 
     # --- background tasks
 
@@ -151,7 +151,7 @@ class WorkerService:
         except (ClusterError, StorageError) as error:
             _log.debug("no root key", error=type(error).__name__)
 
-    def _follow_keys(self, take_up: Callable[[], None]) -> None:
+    def _refresh_keys(self, take_up: Callable[[], None]) -> None:
         """Load rotated or replaced keys. A storage error seals the worker, which can no longer serve."""
         try:
             take_up()

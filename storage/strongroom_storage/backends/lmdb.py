@@ -93,9 +93,9 @@ class LMDBBackend:
         try:
             return self._read(key)
         except lmdb.Error as error:
-            raise self._build_damage_error(error) from error
+            raise self._build_corruption_error(error) from error
 
-    def _build_damage_error(self, error: lmdb.Error) -> StoreCorrupt:
+    def _build_corruption_error(self, error: lmdb.Error) -> StoreCorrupt:
         return StoreCorrupt(
             f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
         )
@@ -109,7 +109,7 @@ class LMDBBackend:
             try:
                 return current() if set_range(key) else None
             except lmdb.Error as error:
-                raise self._build_damage_error(error) from error
+                raise self._build_corruption_error(error) from error
 
         return seek
 
@@ -132,7 +132,7 @@ class LMDBBackend:
                     found = cursor.iternext(values=values) if cursor.set_range(key) else iter(())
                 return list(islice(found, count))
             except lmdb.Error as error:
-                raise self._build_damage_error(error) from error
+                raise self._build_corruption_error(error) from error
 
         return following
 
@@ -141,9 +141,9 @@ class LMDBBackend:
 
         Raises StoreFull if the disk is full; the store is then unchanged.
         """
-        self._transact(partial(_change, changes))
+        self._run_write_transaction(partial(_change, changes))
 
-    def _transact(self, write: Callable[[Any], None]) -> None:
+    def _run_write_transaction(self, write: Callable[[Any], None]) -> None:
         """Call `write` in one transaction, and retry with a larger map if the map is full. Raises StoreFull."""
         while True:
             self._reader.abort()  # an open reader would prevent reuse of its pages
@@ -172,12 +172,12 @@ class LMDBBackend:
 
         Raises StoreFull if the disk is full.
         """
-        self._transact(partial(_append, records))
+        self._run_write_transaction(partial(_append, records))
 
     def _grow(self) -> None:
         if self._snapshot is not None:
             self._snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
-        self._end_moments()
+        self._close_read_views()
         self._resident.invalidate_mapping()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
 
@@ -225,7 +225,7 @@ class LMDBBackend:
         self._moments.add(read_view)
         return read_view
 
-    def _end_moments(self) -> None:
+    def _close_read_views(self) -> None:
         for read_view in list(self._moments):
             read_view.close()
 
@@ -238,7 +238,7 @@ class LMDBBackend:
         retired = self.file.with_name(f"{_RETIRED}{self.epoch}")
         with suppress(OSError):
             os.link(self.file, retired)
-        self._end_moments()
+        self._close_read_views()
         if self._snapshot is not None:
             self._snapshot.invalidate()
         self._epochs_before = self.epoch + 1
@@ -258,7 +258,7 @@ class LMDBBackend:
 
     def close(self) -> None:
         """Release the store, without syncing."""
-        self._end_moments()
+        self._close_read_views()
         self._reader.abort()
         self._resident.invalidate_mapping()
         self._env.close()

@@ -39,7 +39,7 @@ class LMDBSnapshot:
             while at < self._size:
                 if is_stopping() or self._is_lost:
                     return False
-                copied = copy_range(self._source, file, at, min(_CHUNK_BYTES, self._size - at))
+                copied = copy_file_bytes(self._source, file, at, min(_CHUNK_BYTES, self._size - at))
                 os.fdatasync(file)
                 if copied == 0:
                     break  # trailing pages that were never written
@@ -61,7 +61,7 @@ class LMDBSnapshot:
         os.close(self._source)
 
 
-def copy_range(source: int, target: int, at: int, count: int) -> int:
+def copy_file_bytes(source: int, target: int, at: int, count: int) -> int:
     """Copy bytes between two files at the same offset, in the kernel if possible. Return the count, 0 at EOF."""
     if hasattr(os, "copy_file_range"):  # Python builds that target an old glibc, such as conda-forge's, lack it
         try:
@@ -78,7 +78,7 @@ def copy_file(source: Path, target: Path) -> None:
     writing = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         at = 0
-        while copied := copy_range(reading, writing, at, _CHUNK_BYTES):
+        while copied := copy_file_bytes(reading, writing, at, _CHUNK_BYTES):
             os.fdatasync(writing)
             at += copied
         os.ftruncate(writing, os.fstat(reading).st_size)

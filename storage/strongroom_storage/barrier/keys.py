@@ -11,8 +11,8 @@ from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import (
     SUCCESSOR_KEY,
     RootKeyCandidates,
-    open_successor,
-    seal_successor,
+    decrypt_successor_key,
+    encrypt_successor_key,
 )
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
@@ -122,7 +122,7 @@ class BarrierKeys:
 
         Raises BarrierSealed, or NotActive if this node is itself waiting for the root key.
         """
-        return seal_successor(self.by_term, self.root_key() if root_key is None else root_key)
+        return encrypt_successor_key(self.by_term, self.root_key() if root_key is None else root_key)
 
     def import_root_key(self, successor: bytes) -> None:
         """Accept the output of another member's `export_root_key`, for use now or when its keyring is replicated.
@@ -130,7 +130,7 @@ class BarrierKeys:
         Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
         self.require_keyring()
-        self._heirs.add(open_successor(self.by_term, successor))
+        self._heirs.add(decrypt_successor_key(self.by_term, successor))
         if self.is_behind:
             with suppress(RootKeyInvalid):
                 self.reload()

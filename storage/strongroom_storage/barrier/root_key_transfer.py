@@ -25,13 +25,13 @@ CANDIDATES_MAX: Final = 4
 """How many pending root keys a node holds. No more rekeys than this are in flight at once."""
 
 
-def seal_successor(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
+def encrypt_successor_key(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Encrypt `root_key` once under each of `keys`, which are indexed by term."""
     return codec.pack([[term, key.seal(root_key, SUCCESSOR_KEY)] for term, key in keys.items()])
 
 
-def open_successor(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
-    """Decrypt the output of `seal_successor`. Raises RootKeyInvalid if none of `keys` decrypts it."""
+def decrypt_successor_key(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
+    """Decrypt the output of `encrypt_successor_key`. Raises RootKeyInvalid if none of `keys` decrypts it."""
     try:
         return next(keys[term].open(body, SUCCESSOR_KEY) for term, body in codec.unpack(sealed) if term in keys)
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
@@ -40,7 +40,7 @@ def open_successor(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
 
 def build_successor_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Build the record, without its index, from which nodes of the first release read the new root key."""
-    return bytes([FLAGS_BARRIER]) + seal_successor(keys, root_key)
+    return bytes([FLAGS_BARRIER]) + encrypt_successor_key(keys, root_key)
 
 
 class RootKeyCandidates:
@@ -60,7 +60,7 @@ class RootKeyCandidates:
         for key in tuple(self._keys):
             yield key.reveal()
         if record is not None:
-            yield open_successor(keys, record[BODY_OFFSET:])
+            yield decrypt_successor_key(keys, record[BODY_OFFSET:])
 
     def adopt(self, root_key: bytes) -> None:
         """Wipe the candidate that has become the root key, and all older candidates."""

@@ -145,7 +145,7 @@ class RekeyProgress:
             raise CeremonyRejected(f'incorrect nonce supplied; nonce for this rekey operation is "{self.nonce}"')
         return _collect_share(self.given, share, threshold, f"{word} operation", is_vouched=is_vouched)
 
-    def await_verification(self, new_key: bytes, fresh_nonce: str) -> None:
+    def begin_verification(self, new_key: bytes, fresh_nonce: str) -> None:
         """Hold the new key until its shares are verified. Call this after the old shares were accepted."""
         self.given.wipe()
         self._new_key = SecretBytes(new_key)

@@ -76,7 +76,7 @@ def test_what_was_written_is_read(step):
     assert parser.is_complete
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
     assert found == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
-    assert layout.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
+    assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
 def test_other_tools_read_it_too():
@@ -98,7 +98,7 @@ def test_repacked_by_other_tools_it_is_still_the_same():
     for order in (sorted(found), sorted(found, reverse=True)):
         contents, state = read(packed(*((name, found[name]) for name in order)))
         assert state == found["state.bin"]
-        assert layout.is_sealed_by(ROOT_KEY, contents.sums, contents.sealed)
+        assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
 
 
 def test_an_empty_store_is_an_archive():
@@ -213,14 +213,14 @@ def test_wrong_sums_are_refused():
 
 def test_a_seal_is_of_one_key_and_of_these_sums():
     sums, sealed = b"sums", layout.SumsSealer(ROOT_KEY).seal(b"sums")
-    assert layout.is_sealed_by(ROOT_KEY, sums, sealed)
+    assert layout.is_authenticated_by(ROOT_KEY, sums, sealed)
     assert layout.SumsSealer(ROOT_KEY).seal(sums) != sealed
-    assert not layout.is_sealed_by(ROOT_KEY[::-1], sums, sealed)
-    assert not layout.is_sealed_by(ROOT_KEY, b"Sums", sealed)
+    assert not layout.is_authenticated_by(ROOT_KEY[::-1], sums, sealed)
+    assert not layout.is_authenticated_by(ROOT_KEY, b"Sums", sealed)
     for at in range(len(sealed)):
-        assert not layout.is_sealed_by(ROOT_KEY, sums, sealed[:at] + bytes([sealed[at] ^ 1]) + sealed[at + 1 :])
-        assert not layout.is_sealed_by(ROOT_KEY, sums, sealed[:at])
-    assert not layout.is_sealed_by(ROOT_KEY, sums, sealed + b"x")
+        assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed[:at] + bytes([sealed[at] ^ 1]) + sealed[at + 1 :])
+        assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed[:at])
+    assert not layout.is_authenticated_by(ROOT_KEY, sums, sealed + b"x")
 
 
 @pytest.mark.parametrize("told", [

@@ -180,12 +180,12 @@ async def own_harness(harness: DatabaseHarness, postgres) -> DatabaseHarness:
     return harness
 
 
-async def raise_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
+async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     """Retry until the server has noticed that the sessions of stopped nodes are closed."""
     leader = await harness.leader()
     async with asyncio.timeout(20):
         while not leader.barrier.all_read(LATEST_FORMAT + 1):
-            await leader.log.raise_format(node_ids)
+            await leader.log.upgrade_format(node_ids)
 
 
 async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
@@ -196,13 +196,13 @@ async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: Databa
     monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
-    await new.log.raise_format(["new"])
+    await new.log.upgrade_format(["new"])
     assert not new.barrier.all_read(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
     await harness.stop("old")
-    await new.log.raise_format(["new", "old"])
+    await new.log.upgrade_format(["new", "old"])
     assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
     upgraded = await harness.start("old", enters=False)
-    await raise_format(harness, ["new", "old"])
+    await upgrade_format(harness, ["new", "old"])
     await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
     await harness.close()
     monkeypatch.undo()
@@ -222,8 +222,8 @@ async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_form
         cluster.start(cluster["n0"])
         monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
         new = await harness.start("new")
-        await (await harness.leader()).log.raise_format(["new"])
+        await (await harness.leader()).log.upgrade_format(["new"])
         assert new.log.members.format == 2
     finally:
         cluster.close()
-    await raise_format(harness, ["new"])
+    await upgrade_format(harness, ["new"])

@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_cluster.postgresql.durability import find_risks
+from strongroom_cluster.postgresql.durability import list_durability_risks
 
 
 @pytest.mark.parametrize(
@@ -8,7 +8,7 @@ from strongroom_cluster.postgresql.durability import find_risks
     [("", 1), ("a", 2), ("germany", 2), ("FIRST 2 (a, b)", 3), ("ANY 2 (a,b)", 3), ("2(a,b)", 3), ('"a, b"', 2)],
 )
 def test_standbys_that_all_confirm_are_no_risk(names, hosts):
-    assert find_risks("on", names, hosts) == []
+    assert list_durability_risks("on", names, hosts) == []
 
 
 @pytest.mark.parametrize(
@@ -24,6 +24,6 @@ def test_standbys_that_all_confirm_are_no_risk(names, hosts):
     ],
 )
 def test_a_primary_that_can_commit_without_the_promoted_standby_is_a_risk(names, cause):
-    (risk,) = find_risks("on", names, 2)
+    (risk,) = list_durability_risks("on", names, 2)
     assert cause in risk
     assert "lost unless it is stopped" in risk

@@ -110,7 +110,7 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
     async def replaced(states, session, records, at, term):
         if not broken_off:
             broken_off.append(at)
-            leader.backend._end_moments()  # as another state does that takes the store's place
+            leader.backend._close_read_views()  # as another state does that takes the store's place
         return await put(states, session, records, at, term)
 
     monkeypatch.setattr(DatabaseSnapshots, "upload", replaced)

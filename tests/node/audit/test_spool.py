@@ -160,7 +160,7 @@ def test_devices_that_take_nothing_fill_it(folder, monkeypatch):
     assert not some.is_full
     monkeypatch.setattr(spool, "_PILED_BYTES", 10)
     monkeypatch.setattr(spool, "free_bytes", lambda _: spool.FREE_BYTES_MIN - 1)
-    some.check_capacity()
+    some.update_is_full()
     assert some.is_full
 
 

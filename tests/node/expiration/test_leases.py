@@ -261,7 +261,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     assert harness.revoked == []
     await harness.leases.revoke_prefix("db", force=True)
     harness.failing.clear()
-    await harness.leases.revoke_later(theirs)
+    await harness.leases.schedule_revocation(theirs)
     await harness.worker.revoke_all_due()
     assert harness.leases.count_irrevocable() == {}
     assert theirs in harness.revoked

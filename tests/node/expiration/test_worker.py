@@ -140,7 +140,7 @@ async def test_it_wakes_when_an_earlier_end_is_registered(harness):
         task = group.create_task(harness.worker.run())
         await asyncio.sleep(0)
         response = await harness.lease(entry, ttl=100)
-        await harness.leases.revoke_later(response.secret.lease_id)
+        await harness.leases.schedule_revocation(response.secret.lease_id)
         await done.wait()
         done.clear()
         second = await harness.lease(entry, ttl=100)
@@ -328,7 +328,7 @@ async def compare(plan):
                 await harness.leases.revoke(chosen)
                 gone.add(chosen)
             elif chosen is not None and what == "later":
-                await harness.leases.revoke_later(chosen)
+                await harness.leases.schedule_revocation(chosen)
                 ends[chosen] = 0.0
             assert {lease_id for lease_id in ends if harness.leases.get(lease_id) is not None} == set(ends) - gone
         assert sorted(harness.revoked) == sorted(gone)

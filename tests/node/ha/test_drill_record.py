@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_node.ha.drill_record import DrillRecord, Standbys, check_cooldown, check_tolerance
+from strongroom_node.ha.drill_record import DrillRecord, Standbys, find_cooldown_blocker, find_tolerance_blocker
 
 
 def build_record(state="completed"):
@@ -18,15 +18,17 @@ def build_record(state="completed"):
     ],
 )
 def test_the_cooldown_lasts_a_minute_from_the_end_of_the_fault(state, now, blocker):
-    assert check_cooldown(build_record(state), now) == blocker
+    assert find_cooldown_blocker(build_record(state), now) == blocker
 
 
 def test_a_clock_that_was_set_back_does_not_block_drills_for_long():
-    assert check_cooldown(build_record(), 995)
-    assert not check_cooldown(build_record(), 100)
+    assert find_cooldown_blocker(build_record(), 995)
+    assert not find_cooldown_blocker(build_record(), 100)
 
 
 def test_tolerance_needs_enough_standbys_and_names_the_missing_ones():
     standbys = Standbys({"a": "a:1", "b": "b:1", "c": "c:1", "d": "d:1"}, required=3)
-    assert check_tolerance(standbys, {"a", "b", "d"}) == ""
-    assert check_tolerance(standbys, {"a", "c"}).endswith("it has 2 (down, sealed or unhealthy: b at b:1, d at d:1)")
+    assert find_tolerance_blocker(standbys, {"a", "b", "d"}) == ""
+    assert find_tolerance_blocker(standbys, {"a", "c"}).endswith(
+        "it has 2 (down, sealed or unhealthy: b at b:1, d at d:1)"
+    )

@@ -32,7 +32,7 @@ def type_named(name, identity=None):
 
 
 def _token_engine(context):
-    limits = SimpleNamespace(get_ttl_limits=lambda _path: TTLLimits(60.0, 60.0))
+    limits = SimpleNamespace(get_mount_ttl_limits=lambda _path: TTLLimits(60.0, 60.0))
     return tokens.TokenEngine(context, SimpleNamespace(view=context.view), limits)
 
 

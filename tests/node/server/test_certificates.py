@@ -32,7 +32,7 @@ from strongroom_node.server.certificates import (
     is_renewal_due,
 )
 from strongroom_node.server.development import build_san, create_certificate_builder
-from strongroom_node.server.plan import read_plan
+from strongroom_node.server.plan import load_server_plan
 
 MINUTE = 60.0
 
@@ -73,7 +73,7 @@ def test_without_a_folder_there_is_no_place_for_the_key(tmp_path):
         'storage "inmem" {}\nlistener "tcp" { tls_pki_path = "pki/sign/node" tls_pki_names = ["a.example.com"] }'
     )
     with pytest.raises(ConfigInvalid, match=r"listener 127.0.0.1:8200: tls_pki_path needs a storage that has a path"):
-        read_plan(ServerOptions(config_paths=(str(file),)), {})
+        load_server_plan(ServerOptions(config_paths=(str(file),)), {})
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from dataclasses import replace
 from cryptography import x509
 
 from strongroom_node.config.schema import build_dev_config
-from strongroom_node.server.development import generate_certificates, random_root_token, with_tls
+from strongroom_node.server.development import generate_certificates, generate_root_token, with_tls
 
 
 def test_the_certificate_is_signed_by_the_ca_and_names_the_machine(tmp_path):
@@ -36,6 +36,6 @@ def test_a_temporary_folder_goes_away(monkeypatch, tmp_path):
 
 
 def test_root_tokens_differ():
-    assert random_root_token() != random_root_token()
-    assert random_root_token().startswith("hvs.")
-    assert len(random_root_token()) == 28
+    assert generate_root_token() != generate_root_token()
+    assert generate_root_token().startswith("hvs.")
+    assert len(generate_root_token()) == 28

@@ -42,8 +42,8 @@ def test_maps_of_the_store_are_found_by_their_folder(tmp_path):
     path = tmp_path / "data.mdb"
     path.write_bytes(b"x" * 8192)
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ):
-        assert hardening.unlock_files(tmp_path) == 1
-        assert hardening.unlock_files(tmp_path / "other") == 0
+        assert hardening.unlock_file_mappings(tmp_path) == 1
+        assert hardening.unlock_file_mappings(tmp_path / "other") == 0
 
 
 def test_connections_may_not_take_the_descriptors_that_the_journal_needs():

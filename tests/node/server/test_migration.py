@@ -10,7 +10,7 @@ from support.cluster import SHAMIR, Cluster
 from support.database_cluster import DatabaseCluster
 from support.server import BINARY, clean_environment
 
-from strongroom_node.server.migration import MigrationFailed, migrate, read_storage
+from strongroom_node.server.migration import MigrationFailed, migrate, read_storage_stanza
 from strongroom_node.storages.transfers import TRANSFERS
 
 
@@ -18,7 +18,7 @@ def sums(file) -> str:
     """Of all records of the source that a file names."""
 
     async def read() -> str:
-        kind, config = read_storage([str(file)], {}, "storage_source")
+        kind, config = read_storage_stanza([str(file)], {}, "storage_source")
         digest = hashlib.sha256()
         async with TRANSFERS[kind].state(config) as state:
             for key, record in state.records():

@@ -12,14 +12,14 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.server.development import generate_certificates
 from strongroom_node.server.node import ServerNode
-from strongroom_node.server.plan import build_log_settings, read_plan
+from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.metrics import get_hostname
 
 
 @asynccontextmanager
 async def running(options):
-    plan = read_plan(options, {})
+    plan = load_server_plan(options, {})
     stream = io.StringIO()
     log = ServerLog(build_log_settings(plan.config), stream)
     log.install()
@@ -195,7 +195,7 @@ async def test_a_node_that_never_started_can_be_stopped(tmp_path):
         f'storage "file" {{ path = "{tmp_path}/data" }}\nlistener "tcp" {{ address = "127.0.0.1:0" tls_disable = true }}'
     )
     options = ServerOptions(config_paths=(str(file),))
-    plan = read_plan(options, {})
+    plan = load_server_plan(options, {})
     for _ in range(2):  # the second finds the folder unlocked
         node = ServerNode(options, plan, ServerLog(build_log_settings(plan.config), io.StringIO()), "")
         await node.stop()

@@ -2,7 +2,7 @@ import pytest
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.server.plan import build_core_config, build_log_settings, build_metrics_settings, read_plan
+from strongroom_node.server.plan import build_core_config, build_log_settings, build_metrics_settings, load_server_plan
 from strongroom_node.telemetry.log import ServerLog
 
 TEXT = """
@@ -24,10 +24,10 @@ def file(tmp_path):
 
 def test_flags_count_more_than_files_until_a_reload(file):
     options = ServerOptions(config_paths=(str(file),), log_level="error", log_format="json", log_file="/l/")
-    config = read_plan(options, {}).config
+    config = load_server_plan(options, {}).config
     assert (config.log_level, config.log_format, config.log_file) == ("error", "json", "/l/")
     assert build_log_settings(config).level == "error"
-    assert read_plan(options, {}, is_reload=True).config.log_level == "debug"
+    assert load_server_plan(options, {}, is_reload=True).config.log_level == "debug"
 
 
 @pytest.mark.parametrize(
@@ -43,12 +43,12 @@ def test_flags_count_more_than_files_until_a_reload(file):
 def test_a_setting_is_read_alike_wherever_it_comes_from(file, flag, variable, setting, given, taken):
     paths = (str(file),)
     told = [
-        read_plan(ServerOptions(config_paths=paths, **{flag: given}), {}),
-        read_plan(ServerOptions(config_paths=paths), {variable: given}),
-        read_plan(ServerOptions(config_paths=paths, **{flag: given}), {variable: given}),
+        load_server_plan(ServerOptions(config_paths=paths, **{flag: given}), {}),
+        load_server_plan(ServerOptions(config_paths=paths), {variable: given}),
+        load_server_plan(ServerOptions(config_paths=paths, **{flag: given}), {variable: given}),
     ]
     file.write_text(TEXT.replace('log_level = "debug"', f'{setting} = "{given}"'))
-    told.append(read_plan(ServerOptions(config_paths=paths), {}))
+    told.append(load_server_plan(ServerOptions(config_paths=paths), {}))
     assert [getattr(plan.config, setting) for plan in told] == [taken] * 4
     ServerLog(build_log_settings(told[0].config))
 
@@ -63,13 +63,13 @@ def test_a_setting_is_read_alike_wherever_it_comes_from(file, flag, variable, se
 )
 def test_a_flag_or_variable_that_is_wrong_is_named(file, options, environ, reason):
     with pytest.raises(ConfigInvalid) as caught:
-        read_plan(ServerOptions(config_paths=(str(file),), **options), environ)
+        load_server_plan(ServerOptions(config_paths=(str(file),), **options), environ)
     assert str(caught.value) == reason
 
 
 def test_what_the_core_and_the_metrics_are_told(file):
     options = ServerOptions(config_paths=(str(file),))
-    config = read_plan(options, {}).config
+    config = load_server_plan(options, {}).config
     told = build_core_config(config, options, "")
     assert (told.default_lease_ttl, told.storage_type, told.api_addr) == (3600.0, "file", "http://127.0.0.1:8300")
     assert told.user_lockout == {"all": {"lockout_threshold": 3}}
@@ -80,21 +80,21 @@ def test_what_the_core_and_the_metrics_are_told(file):
 
 def test_a_wildcard_address_is_not_advertised(file):
     file.write_text(TEXT.replace("127.0.0.1:8300", "0.0.0.0:8300"))
-    assert read_plan(ServerOptions(config_paths=(str(file),)), {}).config.api_addr == ""
+    assert load_server_plan(ServerOptions(config_paths=(str(file),)), {}).config.api_addr == ""
 
 
 def test_faults_name_their_place(file):
     file.write_text('storage "inmem" {}\nlistener "tcp" {\n  tls_disable = maybe?\n}\n')
     with pytest.raises(ConfigInvalid, match=rf"{file}:3:\d+: "):
-        read_plan(ServerOptions(config_paths=(str(file),)), {})
+        load_server_plan(ServerOptions(config_paths=(str(file),)), {})
     with pytest.raises(ConfigInvalid, match="-dev-listen-address"):
-        read_plan(ServerOptions(dev=True, dev_listen_address="nowhere:99999999"), {})
+        load_server_plan(ServerOptions(dev=True, dev_listen_address="nowhere:99999999"), {})
 
 
 def test_a_development_server_can_have_a_configuration_file_too(tmp_path):
     path = tmp_path / "more.hcl"
     path.write_text('max_lease_ttl = "24h"')
-    config = read_plan(ServerOptions(config_paths=(str(path),), dev=True), {}).config
+    config = load_server_plan(ServerOptions(config_paths=(str(path),), dev=True), {}).config
     assert config.max_lease_ttl == 86400.0
     assert config.storage.type == "inmem"
     told = build_core_config(config, ServerOptions(dev=True, dev_kv_v1=True), "hvs.root")

@@ -9,7 +9,7 @@ from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.server.membership import VOTER_FILE
-from strongroom_node.server.plan import read_plan
+from strongroom_node.server.plan import load_server_plan
 from strongroom_node.storages.registry import StorageContext, find_storage
 
 
@@ -23,7 +23,7 @@ def opened(tmp_path, node_id):
         cluster_addr = "https://127.0.0.1:{port}"
         """
     )
-    config = read_plan(ServerOptions(config_paths=(str(file),)), {}).config
+    config = load_server_plan(ServerOptions(config_paths=(str(file),)), {}).config
     return (
         find_storage("raft").open(StorageContext(config, tmp_path / "data", lambda _error: None, reject_request)).store
     )

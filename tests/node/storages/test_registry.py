@@ -12,7 +12,7 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.server.node import ServerNode
-from strongroom_node.server.plan import build_log_settings, read_plan
+from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.storages import registry
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType, find_storage
 from strongroom_node.telemetry.log import ServerLog
@@ -24,7 +24,7 @@ COMMON = LISTENER + 'disable_mlock = true\ncluster_addr = "https://127.0.0.1:820
 def planned(tmp_path, storage):
     file = tmp_path / "server.hcl"
     file.write_text(COMMON + storage)
-    return read_plan(ServerOptions(config_paths=(str(file),)), {})
+    return load_server_plan(ServerOptions(config_paths=(str(file),)), {})
 
 
 async def refuse(_forwarded):

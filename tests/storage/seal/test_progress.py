@@ -60,7 +60,7 @@ def test_no_share_is_printed():
     collector = ShareCollector()
     collector.add(b"very secret share")
     progress = RekeyProgress(ORDER, "n", given=collector)
-    progress.await_verification(b"very secret new key", "v")
+    progress.begin_verification(b"very secret new key", "v")
     generation = RootGeneration("n", otp="very secret otp", pgp_key="very secret too")
     for thing in (collector, progress, generation, UnsealProgress("n", collector)):
         assert "secret share" not in repr(thing)
@@ -88,7 +88,7 @@ def test_verification_holds_the_new_key_until_its_shares_come_back():
     progress = RekeyProgress(ORDER, "n")
     with pytest.raises(CeremonyRejected, match="no rekey verification in progress"):
         progress.offer_verification("v", b"a" * 33)
-    progress.await_verification(b"new" * 8, "v")
+    progress.begin_verification(b"new" * 8, "v")
     with pytest.raises(CeremonyRejected, match=r'already finished.*"v"'):
         progress.offer("n", b"a" * 33, 2)
     with pytest.raises(CeremonyRejected, match='verify operation is "v"'):

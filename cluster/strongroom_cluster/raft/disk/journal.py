@@ -108,7 +108,7 @@ class RaftJournal:
         self._load(base)
         self.durable_index = self.last_index
         self.acknowledged = AckWatermark(mark or MemoryWatermark(), self.end)
-        self._distrust_vote(max(self.acknowledged.term, self.last_term))
+        self._assume_vote_cast(max(self.acknowledged.term, self.last_term))
 
     def _load(self, base: tuple[int, int]) -> None:
         """Read the trailing entries. Raises LogDiverged if the journal ends before the state machine."""
@@ -126,7 +126,7 @@ class RaftJournal:
         if applied:
             self.evict_before_restore(applied[-1])
 
-    def _distrust_vote(self, term: int) -> None:
+    def _assume_vote_cast(self, term: int) -> None:
         """Treat the vote in `term` as already cast if the ballot is older than a term that this node has been in."""
         if self._term < term:
             self.setCurrentTerm(term, _SPENT)
@@ -284,7 +284,9 @@ class RaftJournal:
         self.durable_index = max(self.durable_index, reached)
         self._writing_last = -1
         if self.acknowledged.is_missing:
-            self.acknowledged.check_recovered(LogEnd(self.entry_at(self.durable_index)[2], self.durable_index))
+            self.acknowledged.clear_missing_if_recovered(
+                LogEnd(self.entry_at(self.durable_index)[2], self.durable_index)
+            )
 
     def _queue_step(self, step: LogEntry | int) -> None:
         """Queue a step. A truncation also drops the queued entries that it would delete."""

@@ -103,9 +103,9 @@ class AckWatermark:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.newest or not self.is_missing:
             self._set_watermark(end)
-        self.check_recovered(end)
+        self.clear_missing_if_recovered(end)
 
-    def check_recovered(self, end: LogEnd) -> None:
+    def clear_missing_if_recovered(self, end: LogEnd) -> None:
         """Clear `is_missing` once the log's `end` is at least as up-to-date as the watermark.
 
         An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and

@@ -92,7 +92,7 @@ class LeaderReplication:
             if progress.next_index > journal.last_index or not progress.may_send:
                 return
 
-    def _send_more(self, peer: str, progress: FollowerProgress) -> None:
+    def _send_more_entries(self, peer: str, progress: FollowerProgress) -> None:
         """Send more entries after a response, but no heartbeat: those could bounce forever and double each time."""
         journal = self._context.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
@@ -114,11 +114,11 @@ class LeaderReplication:
         if message.is_success:
             self._catchup.on_caught_up(peer, progress)
             self._advance_match_index(peer, progress, message)
-            self._send_more(peer, progress)
+            self._send_more_entries(peer, progress)
         elif progress.on_rejected(message.next_index, message.round, self._round):
             self._raft.set_match_index(peer, progress.acked)  # lower than before if the follower lost entries
             self._round += 1
-            self._send_more(peer, progress)
+            self._send_more_entries(peer, progress)
 
     def on_heartbeat_ack(self, peer: str, message: wire.AppendResponse) -> bool:
         """Handle a response on the fast path if it only confirms leadership. Return whether it was handled.

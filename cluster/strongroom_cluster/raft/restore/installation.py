@@ -87,7 +87,7 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
         index = read_intent(intent)
     except (ValueError, KeyError, TypeError) as error:
         raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
-    _place_checkpoint(directory.path, index)
+    _rename_to_checkpoint(directory.path, index)
     if index not in list_checkpoints(directory.path):
         raise JournalCorrupt(
             f"{intent} names a checkpoint that does not exist; let the node rejoin with an empty directory"
@@ -105,7 +105,7 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
     _log.info("snapshot installed after all", index=index)
 
 
-def _place_checkpoint(directory: Path, index: int) -> None:
+def _rename_to_checkpoint(directory: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
     draft, target = directory / DRAFT_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
     if (draft / _CHECKPOINT / DATA_FILE).exists():
@@ -184,7 +184,7 @@ class FileSnapshotWriter:
         Raises StoreFull without changing anything if there is no space for the intent.
         """
         write_intent(self._folder / _INTENT, self.index)
-        _place_checkpoint(self._folder, self.index)
+        _rename_to_checkpoint(self._folder, self.index)
         retired = self._backend.replace_with(self._draft / _LIVE / DATA_FILE)
         self._executor.submit(retired.unlink, missing_ok=True)  # slow for a large file
         self._installed()

@@ -113,7 +113,7 @@ class FileSink:
             self._require_audit_log(file)
             if self._mode is not None:
                 os.fchmod(file, self._mode)
-            self._newest = self._find_latest_numbers(file)
+            self._newest = self._read_last_record_numbers(file)
         except BaseException:
             os.close(file)
             raise
@@ -160,7 +160,7 @@ class FileSink:
         if stat_result.st_size and os.pread(file, len(beginning), 0) != beginning:
             raise SinkFailed("file_path is a file that is no audit log")
 
-    def _find_latest_numbers(self, file: int) -> dict[str, int]:
+    def _read_last_record_numbers(self, file: int) -> dict[str, int]:
         size = os.fstat(file).st_size
         start = max(size - _TAIL_BYTES, 0)
         places = (chain.parse_chain_fields(line) for line in os.pread(file, size - start, start).split(b"\n"))

@@ -253,7 +253,7 @@ class Rekey:
             "verification_required": order.is_verified,
         }
         if order.is_verified:
-            progress.await_verification(new_key, random_uuid())
+            progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
         await self._commit_new_key(new_key, order.plan)
         self.reset()

@@ -117,7 +117,7 @@ class SealChange:
         if unknown := skip_nodes - self._peers().keys():
             raise BadRequest(f"skip_nodes: {min(unknown)!r} is not the id of a standby node")
         attempt = _Attempt(seal, skip_nodes)
-        await self._check_nodes(attempt)
+        await self._verify_seal_on_nodes(attempt)
         self._require_staged(attempt)
         self._attempt = attempt
         log.info("seal change started", before=self._key_store.seal.kind, after=seal.kind, seal=repr(seal))
@@ -143,7 +143,7 @@ class SealChange:
             held_key = combine_shares(shares, threshold)
         await self._commit_change(attempt, held_key)
         status |= {"complete": True, "seal_type": attempt.seal.kind}
-        return status, await self._notify_nodes(attempt)
+        return status, await self._wait_for_nodes_to_apply(attempt)
 
     async def _commit_change(self, attempt: _Attempt, held_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
@@ -156,7 +156,7 @@ class SealChange:
             records = await key_store.build_seal_records(attempt.seal, root_key, held_key)
         except SealError as error:
             raise _translate_seal_error(error) from error
-        await self._check_nodes(attempt)
+        await self._verify_seal_on_nodes(attempt)
         self._require_staged(attempt)
         with translate_errors():
             # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
@@ -167,7 +167,7 @@ class SealChange:
         self.reset()
         await self._staged.adopt(attempt.seal)
 
-    async def _check_nodes(self, attempt: _Attempt) -> None:
+    async def _verify_seal_on_nodes(self, attempt: _Attempt) -> None:
         """Raise unless the new seal round-trips here, and every node that is not skipped unwraps its output."""
         try:
             probe = await wrap_probe(attempt.seal)
@@ -179,7 +179,7 @@ class SealChange:
                 " Fix them, or start the change with their ids in skip_nodes"
             )
 
-    async def _notify_nodes(self, attempt: _Attempt) -> list[str]:
+    async def _wait_for_nodes_to_apply(self, attempt: _Attempt) -> list[str]:
         """Wait until the other nodes have applied the change, and return warnings about those that have not."""
         warnings = []
         if failures := await send_to_peers(self._select_peers(attempt), ADOPT, attempt.seal.kind):

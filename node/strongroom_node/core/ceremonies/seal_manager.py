@@ -45,7 +45,7 @@ async def _do_nothing(*_arguments: str) -> None:
     """Do nothing; the default for callbacks that the core does not provide."""
 
 
-def _build_empty_facts() -> NodeInfo:
+def _build_empty_node_info() -> NodeInfo:
     return NodeInfo(version="", build_date="", storage_type="")
 
 
@@ -63,7 +63,7 @@ class SealManager:
         discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
         before_init: Callable[[], Awaitable[None]] = _do_nothing,
         succeed: OnRootKeyChange = build_no_records,
-        facts: Callable[[], NodeInfo] = _build_empty_facts,
+        facts: Callable[[], NodeInfo] = _build_empty_node_info,
         old_seal: Seal | None = None,
         peers: Callable[[], Mapping[str, Peer]] = dict,
         clock: Callable[[], float] = time.monotonic,
@@ -177,7 +177,7 @@ class SealManager:
         if self.asks_to_join and not self.is_initialized:
             await self._wait_for_invitation()
         is_duplicate = self._unsealing.has_share(share)
-        taking = self.key_store.run_exclusive(lambda: self._take_share(share, migrate=body.migrate))
+        taking = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
         limit = JOIN_TIMEOUT_SECONDS if self._unsealing.is_invited else None
         try:
             async with asyncio.timeout(limit) as waiting:
@@ -271,7 +271,7 @@ class SealManager:
             await self._seal_barrier()
         return keys.build_response(token, warnings)
 
-    async def _take_share(self, share: bytes, *, migrate: bool) -> None:
+    async def _submit_unseal_share(self, share: bytes, *, migrate: bool) -> None:
         if self.is_sealed and (root_key := await self._unsealing.submit_share(share, migrate=migrate)) is not None:
             await self._unseal_barrier(root_key)
 

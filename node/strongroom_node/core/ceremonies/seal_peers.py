@@ -65,7 +65,7 @@ async def handle_peer_request(
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
         if request.header[KIND] == CHECK:
-            reason = await _check_seal(request, key_store, staged)
+            reason = await _find_seal_problem(request, key_store, staged)
         else:
             await catch_up()
             await staged.adopt_if_current()
@@ -75,7 +75,7 @@ async def handle_peer_request(
     return ForwardedResponse({_RESULT: "failed" if reason else _OK}, reason.encode())
 
 
-async def _check_seal(request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal) -> str:
+async def _find_seal_problem(request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or key_store.seal  # a node that restarted with the new configuration has nothing staged
     not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"

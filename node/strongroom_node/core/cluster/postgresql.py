@@ -166,7 +166,7 @@ class PostgresqlBackend:
 
     async def on_became_active(self) -> None:
         """Create certificates if there are none, and record this node in the roster."""
-        await self.authority.maintain(self._build_echo())
+        await self.authority.maintain(self._list_node_records())
         self._certificate.renew()
         self.roster.reset_echo_times()
         await self.roster.store_record(self.node_id, self.authority.add_trust_report(self._own))
@@ -208,22 +208,30 @@ class PostgresqlBackend:
 
     def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
-        return {"cluster": self._send_echoes, "succession": self.succession.run, "readiness": self._readiness.run}
+        return {
+            "cluster": self._run_member_maintenance,
+            "succession": self.succession.run,
+            "readiness": self._readiness.run,
+        }
 
     def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
-        return {"roster": self._prune_roster, "snapshots": self.auto_snapshots.run, "format": self._raise_format}
+        return {
+            "roster": self._prune_roster,
+            "snapshots": self.auto_snapshots.run,
+            "format": self._upgrade_format_when_supported,
+        }
 
-    async def _raise_format(self) -> None:
+    async def _upgrade_format_when_supported(self) -> None:
         """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
         while self.log.members.format < LATEST_FORMAT:
             try:
-                await self.log.raise_format(self.roster.all())
+                await self.log.upgrade_format(self.roster.all())
             except ClusterError as error:
                 _log.debug("format not raised", reason=str(error))
             await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
 
-    async def _send_echoes(self) -> None:
+    async def _run_member_maintenance(self) -> None:
         """Send periodic echoes to the active node, and keep this node's certificate current."""
         while True:
             try:
@@ -232,7 +240,7 @@ class PostgresqlBackend:
                 echo = self.authority.add_trust_report(self._own)
                 if self.log.is_active:
                     await self.roster.store_record(self.node_id, echo)
-                    await self.authority.maintain(self._build_echo())
+                    await self.authority.maintain(self._list_node_records())
                 else:
                     await self.gateway.send(ECHO, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
@@ -250,7 +258,7 @@ class PostgresqlBackend:
                     await self.roster.delete_record(node_id)
                     _log.info("node forgotten, it was silent for long", node_id=node_id)
 
-    def _build_echo(self) -> list[NodeRecord]:
+    def _list_node_records(self) -> list[NodeRecord]:
         return list(self.roster.all().values())
 
     def _list_addresses(self) -> dict[str, str]:

@@ -125,10 +125,10 @@ class Router:
         match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
         return match is not None and match[0].again is not None
 
-    def get_ttl_limits(self, path: str) -> TTLLimits:
+    def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""
         route = self.find(path)
-        return self._mounts.limits_usual if route is None else self._mounts.get_ttl_limits(route.mount)
+        return self._mounts.limits_usual if route is None else self._mounts.get_mount_ttl_limits(route.mount)
 
     def get_route(self, mount: Mount) -> Route:
         """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.

@@ -94,7 +94,7 @@ class MountTable:
             raise build_no_route_error(path)
         return now
 
-    def get_ttl_limits(self, mount: Mount) -> TTLLimits:
+    def get_mount_ttl_limits(self, mount: Mount) -> TTLLimits:
         """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""
         usual = self.limits_usual
         return TTLLimits(mount.config.default_lease_ttl or usual.default, mount.config.max_lease_ttl or usual.max)

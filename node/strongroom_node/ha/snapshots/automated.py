@@ -115,19 +115,19 @@ def compute_next_start(schedule: SnapshotSchedule, outcome: ScheduleStatus, now:
 class SnapshotObserver(Protocol):
     """The metrics sink for automated snapshots."""
 
-    def snapshot_saved(self, name: str, seconds: float, size: int) -> None:
+    def record_snapshot_saved(self, name: str, seconds: float, size: int) -> None:
         """Record a saved snapshot."""
         ...
 
-    def snapshot_failed(self, name: str) -> None:
+    def record_snapshot_failed(self, name: str) -> None:
         """Record a failed snapshot."""
         ...
 
-    def snapshot_verified(self, name: str, result: str) -> None:
+    def record_snapshot_verified(self, name: str, result: str) -> None:
         """Record the result of a verification."""
         ...
 
-    def snapshots_rotated(self, name: str, seconds: float) -> None:
+    def record_snapshots_rotated(self, name: str, seconds: float) -> None:
         """Record the deletion of a schedule's old snapshots."""
         ...
 
@@ -255,14 +255,14 @@ class AutoSnapshots:
         except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=before.errors + 1)
-            self._observer().snapshot_failed(name)
+            self._observer().record_snapshot_failed(name)
             failed = replace(before, errors=before.errors + 1, tried=started, error=reason[:_ERROR_CHARACTERS_MAX])
             await self._record_outcome(name, failed)
             return
         finally:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
-        self._observer().snapshot_saved(name, time.monotonic() - clock, size)
+        self._observer().record_snapshot_saved(name, time.monotonic() - clock, size)
         await self._rotate(name, schedule)
         await self._record_outcome(
             name,
@@ -291,7 +291,7 @@ class AutoSnapshots:
             _log.error(
                 "automatic snapshot failed verification", schedule=name, result=verdict.result, reason=verdict.error
             )
-        self._observer().snapshot_verified(name, verdict.result)
+        self._observer().record_snapshot_verified(name, verdict.result)
         if self.get_status(name) != status:  # the schedule was deleted and created again
             return
         verified = replace(
@@ -373,7 +373,7 @@ class AutoSnapshots:
             return
         self.usage[name] = (len(kept), sum(each.size for each in kept))
         if len(kept) < len(stored):
-            self._observer().snapshots_rotated(name, time.monotonic() - clock)
+            self._observer().record_snapshots_rotated(name, time.monotonic() - clock)
 
 
 def _build_name_pattern(name: str, schedule: SnapshotSchedule, ending: str) -> re.Pattern[str]:

@@ -179,7 +179,7 @@ class HTTPConnection(asyncio.Protocol):
                     break
                 head = messages.read_message(settings.head_bytes_max, settings.request_bytes_max)
                 if head is None:
-                    self._wait_for_more()
+                    self._set_read_deadline()
                     break
                 self._respond(head)
             else:
@@ -191,7 +191,7 @@ class HTTPConnection(asyncio.Protocol):
         if messages.waiting or self._is_paused or self._upload is not None:
             self._update_flow_control()
 
-    def _wait_for_more(self) -> None:
+    def _set_read_deadline(self) -> None:
         """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
         messages, timeouts = self._messages, self._listener.settings.timeouts
         if messages.head is None:

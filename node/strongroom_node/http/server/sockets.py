@@ -77,7 +77,7 @@ class UnixSocket:
 
     def __init__(self, path: Path, settings: ListenerSettings) -> None:
         self.path = path
-        _remove_stale(path)
+        _remove_stale_socket(path)
         self.socket = _set_nonblocking(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
         before = os.umask(0o777 & ~_MODE)
         try:
@@ -105,7 +105,7 @@ class UnixSocket:
             return
 
 
-def _remove_stale(path: Path) -> None:
+def _remove_stale_socket(path: Path) -> None:
     """Delete the socket file of a server that has exited. Any other file is left for `bind` to fail on."""
     try:
         if not stat.S_ISSOCK(path.lstat().st_mode):

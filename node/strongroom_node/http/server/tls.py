@@ -42,11 +42,11 @@ def create_tls_context(settings: TLSSettings) -> ServerContext:
     _configure_context(context, settings)
     context.current = context
     context.life = _read_validity(settings.certificate)
-    context.sni_callback = _switch_to_current
+    context.sni_callback = _switch_to_current_context
     return context
 
 
-def _switch_to_current(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
+def _switch_to_current_context(handshake: ssl.SSLObject, _name: str | None, context: ssl.SSLContext) -> None:
     """Switch to the current context. This SNI callback runs in every handshake, even without a server name."""
     if isinstance(context, ServerContext):
         handshake.context = context.current

@@ -11,7 +11,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis import external, machine, network
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
-from strongroom_node.server.plan import read_plan
+from strongroom_node.server.plan import load_server_plan
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
     "machine": (machine.check_limits, "memory can be locked, and enough files can be open"),
@@ -19,7 +19,7 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "log": (machine.check_log_directories, "the log directories are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are good"),
     "address": (network.check_addresses, "the advertised addresses are usable"),
-    "member": (external.check_members, "the retry_join nodes are reachable"),
+    "member": (external.check_retry_join_targets, "the retry_join nodes are reachable"),
     "database": (external.check_database, "it lets this node in, if the storage needs one"),
     "seal": (external.check_seal, "it works"),
 }
@@ -29,7 +29,7 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
 def diagnose(paths: Sequence[str], environ: Mapping[str, str], left_out: Collection[str] = ()) -> list[Finding]:
     """Run the checks that are not in `left_out`, and return their findings in startup order."""
     try:
-        plan = read_plan(ServerOptions(config_paths=tuple(paths)), environ)
+        plan = load_server_plan(ServerOptions(config_paths=tuple(paths)), environ)
     except ConfigInvalid as error:
         findings = [failure("configuration", str(error), "Correct this place. No server starts with it.")]
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]

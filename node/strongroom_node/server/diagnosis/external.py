@@ -23,7 +23,7 @@ CONNECT_TIMEOUT_SECONDS: Final = 3.0
 SEAL_TIMEOUT_SECONDS: Final = 30.0
 
 
-def check_members(config: ServerConfig) -> Iterator[Finding]:
+def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
     """Check that the `retry_join` nodes accept connections."""
     raft = config.storage.raft if config.storage is not None else None
     try:

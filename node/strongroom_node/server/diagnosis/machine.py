@@ -38,7 +38,7 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
         yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
     if not config.disable_mlock:
         try:
-            hardening.require_lockable()
+            hardening.require_lockable_memory()
         except hardening.MemoryLockFailed as error:
             text = f"memory cannot be locked, so keys may be written to swap: {error}"
             yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
