@@ -41,7 +41,9 @@ class FakeCore:
 
     def __init__(self, answer=None):
         self.parts = self.traffic = self.metrics = self
-        self.login_work = self.watchers = SimpleNamespace(drop_queued_work=lambda _task: None, unregister=lambda _task: None)
+        self.login_work = self.watchers = SimpleNamespace(
+            drop_queued_work=lambda _task: None, unregister=lambda _task: None
+        )
         self.requests = []
         self.answer = answer
         self.barrier = Barrier()

@@ -20,7 +20,7 @@ class KeyCounter:
     def count_chunk(self, chunk: bytes) -> None:
         """Count the records in the next chunk of the state. Raises CorruptArchive."""
         try:
-            records = self._parser.take(chunk)
+            records = self._parser.feed(chunk)
         except self._format.SnapshotInvalid as error:
             raise CorruptArchive(f"-depth and -filter need an intact snapshot of this program: {error}") from error
         for key, record in records:

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.postgresql import compaction
 from strongroom_cluster.postgresql.compaction import is_snapshot_due
-from strongroom_cluster.postgresql.snapshots import PART_BYTES, DatabaseSnapshots, _parts
+from strongroom_cluster.postgresql.snapshots import PART_BYTES, DatabaseSnapshots, _split_into_parts
 from strongroom_storage.entry import RESERVED
 from strongroom_storage.errors import StoreCorrupt
 
@@ -15,7 +15,7 @@ from strongroom_storage.errors import StoreCorrupt
 @given(st.lists(st.integers(0, 3 * PART_BYTES), max_size=4))
 def test_parts_are_the_same_bytes(sizes):
     pieces = [bytes([number]) * size for number, size in enumerate(sizes)]
-    parts = list(_parts(iter(pieces)))
+    parts = list(_split_into_parts(iter(pieces)))
     assert b"".join(parts) == b"".join(pieces)
     assert all(len(part) == PART_BYTES for part in parts[:-1])
 
