@@ -102,7 +102,7 @@ def _filter_by_prefix(names: list[str], begun: str) -> list[str]:
 _HOOK_MARKER: Final = "# strongroom completion"
 
 
-def install_hooks(is_removal: bool, program: str, environment: Mapping[str, str], streams: Streams) -> int:
+def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping[str, str], streams: Streams) -> int:
     """Add the completion hook to each existing shell startup file, or remove it."""
     home = Path(environment.get("HOME", ""))
     if not environment.get("HOME"):

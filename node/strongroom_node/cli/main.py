@@ -98,9 +98,9 @@ def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], stre
         streams.print_line(format_version_line())
         return OK
     if f"-{first.lstrip('-')}" in INSTALL_WORDS:
-        from strongroom_node.cli.completion import install_hooks
+        from strongroom_node.cli.completion import install_or_remove_hooks
 
-        return install_hooks(first.endswith("uninstall"), program, environment, streams)
+        return install_or_remove_hooks(first.endswith("uninstall"), program, environment, streams)
     streams.print_stderr("Invalid flags before the subcommand. If these flags are for")
     streams.print_stderr("the subcommand, please put them after the subcommand.")
     return USAGE_ERROR
@@ -195,12 +195,12 @@ def _suggest_remedy(reason: str, program: str, words: Sequence[str]) -> str:
             "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
         )
-    if "unsupported path" in reason and not all(_is_plain(word) for word in words):
+    if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in words):
         return 'Many names, as of users and roles, have ASCII letters, digits, ".", "-", "_" and "@" only.'
     return ""
 
 
-def _is_plain(word: str) -> bool:
+def _is_ascii_without_spaces(word: str) -> bool:
     return word.isascii() and not any(character.isspace() for character in word)
 
 

@@ -50,7 +50,7 @@ def print_value(context: Context, value: Any) -> int:
     return OK
 
 
-def print_once(context: Context, show: Callable[[Context], int]) -> int:
+def print_unrecoverable_output(context: Context, show: Callable[[Context], int]) -> int:
     """Print output that cannot be retrieved again, such as keys.
 
     If standard output fails, as on a full disk, the output is repeated on standard error, provided that is a terminal.

@@ -174,12 +174,12 @@ def change_members(tx: Transaction, group_id: str, changes: Iterable[MemberChang
             continue
         if not keys.is_id(entity_id) or tx.get_checked(keys.ENTITY + entity_id, decode_entity) is None:
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
-        if _is_full(tx, entity_id):
+        if _has_reached_group_limit(tx, entity_id):
             raise BadRequest(f"entity {entity_id} is in {GROUPS_MAX} groups already, which is the limit")
         add_member(tx, group_id, entity_id)
 
 
-def _is_full(tx: Transaction, entity_id: str) -> bool:
+def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
     """Return whether an entity has reached the group limit.
 
     Most entities have never been in a group, which a single key lookup shows.

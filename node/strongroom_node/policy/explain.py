@@ -121,7 +121,7 @@ def explain(
     else:
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
-    expiries = _find_expiries(policies, query, identity, now) if is_fixable else {}
+    expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
     return Explanation(
         reason,
         capabilities=bits,
@@ -216,7 +216,7 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
     return text + "\n" + format_rule(path + "/", folder.bits, folder, expiries.get(folder.pattern, 0.0))
 
 
-def _find_expiries(
+def _find_next_expiry_by_pattern(
     policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> dict[str, float]:
     """Return, by pattern, the next time at which one of its rules expires."""

@@ -162,7 +162,7 @@ class PolicyStore:
             if not acl.expires or self._now() < acl.expires:
                 return acl
         if not inline:
-            _require_small(policy_set.policies)
+            _reject_large_inline_compile(policy_set.policies)
         acl = policy_set.compile_acl(identity, self._now())
         _put_in_cache(self._compiled, key, (policy_set, identity, acl), COMPILED_MAX)
         return acl
@@ -196,7 +196,7 @@ class PolicyStore:
             policy_set.generation = generation
             return policy_set
         if not inline:
-            _require_small(records)
+            _reject_large_inline_compile(records)
         policy_set = PolicySet(tuple(stored.parse() for stored in records), generation)
         _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
         return policy_set
@@ -220,7 +220,7 @@ class PolicyStore:
 
     def read_password_policy(self, name: str) -> str | None:
         """Return the text of a password policy, or None if it does not exist."""
-        records = self._passwords.get_checked(name, _decode_password)
+        records = self._passwords.get_checked(name, _decode_password_policy)
         return None if records is None else records[0]
 
     async def write_password_policy(self, name: str, text: str) -> None:
@@ -251,7 +251,7 @@ class PolicyStore:
         """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
-        records = self._passwords.get_checked(name, _decode_password)
+        records = self._passwords.get_checked(name, _decode_password_policy)
         if records is None:
             raise NotFound(format_multierror("policy does not exist"))
         return self._generator.generate(records[1])
@@ -268,7 +268,7 @@ async def _offload_if_large(size: int, work: Callable[..., T], *args: Any) -> T:
     return work(*args) if size <= INLINE_CHARACTERS_MAX else await asyncio.to_thread(work, *args)
 
 
-def _require_small(policies: Iterable[Policy | StoredPolicy]) -> None:
+def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> None:
     if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
         raise PolicyNotCompiled
 
@@ -282,7 +282,7 @@ def _compile_policy_set(
     return cached, cached.compile_acl(identity if cached.templated else None, now)
 
 
-def _decode_password(record: bytes) -> tuple[str, PasswordPolicy]:
+def _decode_password_policy(record: bytes) -> tuple[str, PasswordPolicy]:
     text: str = unpack(record)["text"]
     return text, parse_password_policy(text)
 

@@ -178,7 +178,7 @@ async def _activate_new_key(engine: RootKeyEngine, change: KeyRotation) -> None:
     await tx.commit()
 
 
-async def _resume_rotation(engine: RootKeyEngine, _name: str) -> None:
+async def _finish_or_abandon_rotation(engine: RootKeyEngine, _name: str) -> None:
     """Finish a rotation, or abandon it if the new key was deleted: by now AWS would list the key."""
     async with engine.rotating_root:
         try:
@@ -190,7 +190,7 @@ async def _resume_rotation(engine: RootKeyEngine, _name: str) -> None:
             await _clear_rotation(engine, change)
 
 
-TASK: Final = TaskType("rotate-root", _resume_rotation)
+TASK: Final = TaskType("rotate-root", _finish_or_abandon_rotation)
 
 PATHS = (
     Path(

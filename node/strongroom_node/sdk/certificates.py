@@ -122,7 +122,7 @@ def encode_der(certificate: x509.Certificate | x509.CertificateSigningRequest) -
 def trust(context: ssl.SSLContext, authorities: str) -> None:
     """Trust the CA certificates in a PEM string, whose comments may be non-ASCII. Raises ValueError."""
     try:
-        context.load_verify_locations(cadata=_normalize_lines(authorities.encode("ascii", "replace")).decode())
+        context.load_verify_locations(cadata=_normalize_line_endings(authorities.encode("ascii", "replace")).decode())
     except (ssl.SSLError, ValueError):
         raise ValueError("not a certificate in PEM") from None
 
@@ -131,7 +131,7 @@ def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> Non
     """Load a PEM certificate and its key without writing the key to a disk. Raises ValueError."""
     try:
         check_pem_keys(key)
-        with expose_as_file(_normalize_lines(f"{certificate}\n{key}\n".encode())) as path:
+        with expose_as_file(_normalize_line_endings(f"{certificate}\n{key}\n".encode())) as path:
             context.load_cert_chain(path, password=lambda: "")
     except (OSError, ValueError):
         raise ValueError("no certificate with its key") from None
@@ -156,7 +156,7 @@ def load_certificate_files(context: ssl.SSLContext, certificate: str | Path, key
 def _open_pem(file: str | Path) -> Iterator[str | Path]:
     """Yield a path that OpenSSL can parse: the file itself, or an in-memory copy if its lines end in CR alone."""
     content = Path(file).read_bytes() if Path(file).is_file() else b""  # a pipe can be read only once
-    normalized = _normalize_lines(content)
+    normalized = _normalize_line_endings(content)
     if normalized == content:
         yield file
     else:
@@ -164,7 +164,7 @@ def _open_pem(file: str | Path) -> Iterator[str | Path]:
             yield path
 
 
-def _normalize_lines(content: bytes) -> bytes:
+def _normalize_line_endings(content: bytes) -> bytes:
     return _LONE_CR.sub(b"\n", content)
 
 

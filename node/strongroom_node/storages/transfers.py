@@ -50,7 +50,7 @@ async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]
         await store.close()
 
 
-async def _fill_file(config: ServerConfig, state: ExportedState) -> None:
+async def _import_into_file_storage(config: ServerConfig, state: ExportedState) -> None:
     import_state_into_directory(_require_directory(config), state)
 
 
@@ -87,7 +87,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
         raise TransferRejected("this node does not become active by itself: start it once, and stop it again")
 
 
-async def _fill_raft(config: ServerConfig, state: ExportedState) -> None:
+async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:
     """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
     settings = _require_raft_settings(config)
     members = Members({settings.node_id: settings.address}, format=LATEST_FORMAT)
@@ -109,12 +109,14 @@ def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
     )
 
 
-async def _fill_database(config: ServerConfig, state: ExportedState) -> None:
+async def _import_into_postgresql(config: ServerConfig, state: ExportedState) -> None:
     await import_state_into_database(_build_database_settings(config), state)
 
 
 TRANSFERS: Final = {
-    "file": StorageTransfer(_open_file_state, _fill_file),
-    "postgresql": StorageTransfer(lambda config: open_database_state(_build_database_settings(config)), _fill_database),
-    "raft": StorageTransfer(_open_raft_state, _fill_raft),
+    "file": StorageTransfer(_open_file_state, _import_into_file_storage),
+    "postgresql": StorageTransfer(
+        lambda config: open_database_state(_build_database_settings(config)), _import_into_postgresql
+    ),
+    "raft": StorageTransfer(_open_raft_state, _import_into_raft),
 }

@@ -64,7 +64,7 @@ async def list_chains(engine: "SystemEngine", _request: Request) -> Response | N
     return listing(list(chains), {chain: _describe_anchor(anchor) for chain, anchor in chains.items()})
 
 
-async def read_chain(engine: "SystemEngine", request: Request) -> Response | None:
+async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the anchors of one chain: the latest of each day."""
     links = engine.core.auditing.anchors.list_anchors(request.get("chain"))
     return Response(data={"links": [_describe_anchor(anchor) for anchor in links]}) if links else None
@@ -123,5 +123,5 @@ PATHS = (
         help="Hash a text as an audit device does, to find it in its log.",
     ),
     Path("audit-chains", list=list_chains, help="List the chains of audit records, as far as the cluster knows."),
-    Path("audit-chains/{chain}", read=read_chain, help="Known links of a chain, to verify a log with."),
+    Path("audit-chains/{chain}", read=read_chain_anchors, help="Known links of a chain, to verify a log with."),
 )

@@ -111,7 +111,7 @@ def _parse_query(engine: "SystemEngine", request: Request) -> SearchQuery:
     start_time, end_time = _parse_time(request, "from"), _parse_time(request, "to")
     if 0 < end_time < start_time:
         raise BadRequest('"from" is later than "to"')
-    return SearchQuery(_select_device(engine, request), _expand_path(engine, path), start_time, end_time, limit)
+    return SearchQuery(_select_device(engine, request), _expand_kv_v2_path(engine, path), start_time, end_time, limit)
 
 
 def _parse_time(request: Request, name: str) -> float:
@@ -137,7 +137,7 @@ def _select_device(engine: "SystemEngine", request: Request) -> str:
     return name + "/" if name else devices[0]
 
 
-def _expand_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
+def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
     """Add the API paths of a KV v2 secret that is given as the `kv` commands name it."""
     for mount in engine.parts.mounts.all().values():
         name = path.removeprefix(mount.path)

@@ -11,7 +11,7 @@ from strongroom_node.system.mount_entries import (
     ENABLE_FIELDS,
     build_mount_entry,
     describe_mount,
-    warn_of_ineffective_settings,
+    list_ineffective_setting_warnings,
 )
 from strongroom_node.system.mounts import declare_auth_tune
 
@@ -41,7 +41,7 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
         raise BadRequest("token credential backend cannot be instantiated")
     mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=True)
     await engine.core.moves.enable(mount)
-    return warn_of_ineffective_settings(engine.parts, mount, request.fields)
+    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
 
 
 async def disable_method(engine: "SystemEngine", request: Request) -> None:

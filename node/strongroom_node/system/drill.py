@@ -68,7 +68,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=_describe_drill(drills, record))
 
 
-async def finish_drill(engine: "SystemEngine", _request: Request) -> None:
+async def clean_up_drill(engine: "SystemEngine", _request: Request) -> None:
     """Remove the temporary mount, and cancel a fault that has not started."""
     await _require_drills(engine).finish()
 
@@ -101,7 +101,7 @@ PATHS = (
         },
         read=read_status,
         update=start_drill,
-        delete=finish_drill,
+        delete=clean_up_drill,
         sudo=True,
         where=Where.ACTIVE,
         help="Rehearse a failover.",

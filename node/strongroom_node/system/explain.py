@@ -76,7 +76,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    target = _resolve_target(parts, request, None if has_sudo else caller_acl)
+    target = _route_explained_request(parts, request, None if has_sudo else caller_acl)
     subject = _resolve_subject(parts, request)
     policies = {stored.name: stored for stored in parts.policies.load_policies(subject.policy_names)}
     if proposed := _parse_proposed_policies(parts, request, caller_acl):
@@ -84,9 +84,9 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     arguments = (list(policies.values()), subject, target, parts.now())
     try:
         if sum(len(stored.text) for stored in policies.values()) > INLINE_CHARACTERS_MAX:
-            data = await engine.system.run_blocking(_build_response, *arguments)
+            data = await engine.system.run_blocking(_compile_and_explain, *arguments)
         else:
-            data = _build_response(*arguments)
+            data = _compile_and_explain(*arguments)
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
     if target.route is None:
@@ -97,7 +97,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"path": target.query.path, "operation": request.get("operation"), **data})
 
 
-def _resolve_target(parts: Components, request: Request, viewer: ACL | None) -> _Target:
+def _route_explained_request(parts: Components, request: Request, viewer: ACL | None) -> _Target:
     """Route the request as the pipeline would. A mount that `viewer` may not see is treated as absent."""
     name, path = request.get("operation"), request.get("path", "").removeprefix("/")
     if name not in _OPERATIONS:
@@ -192,7 +192,7 @@ def _parse_proposed_policies(parts: Components, request: Request, caller_acl: AC
     return proposed
 
 
-def _build_response(stored: list[StoredPolicy], subject: _Subject, target: _Target, now: float) -> dict[str, Any]:
+def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: _Target, now: float) -> dict[str, Any]:
     """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
     policies, query, declaration = [policy.parse() for policy in stored], target.query, target.declaration
     acl = compile_policies(policies, now, subject.identity)

@@ -29,12 +29,12 @@ async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
     await rotation.rotate_key(engine.core.parts.barrier)
 
 
-async def read_rotation(engine: "SystemEngine", _request: Request) -> Response:
+async def read_rotation_config(engine: "SystemEngine", _request: Request) -> Response:
     """Return the configuration of automatic key rotation."""
     return Response(data=rotation.get_rotation_config(engine.core.parts.barrier))
 
 
-async def write_rotation(engine: "SystemEngine", request: Request) -> None:
+async def write_rotation_config(engine: "SystemEngine", request: Request) -> None:
     """Configure automatic key rotation."""
     await rotation.configure_rotation(
         engine.core.parts.barrier,
@@ -44,12 +44,12 @@ async def write_rotation(engine: "SystemEngine", request: Request) -> None:
     )
 
 
-async def read_backup(engine: "SystemEngine", _request: Request) -> Response:
+async def read_unseal_key_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
     return Response(data=engine.core.keeper.rekey.read_backup(), flat=True)
 
 
-async def delete_backup(engine: "SystemEngine", _request: Request) -> None:
+async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) -> None:
     """Delete the backup of the unseal keys."""
     await engine.core.keeper.rekey.delete_backup()
 
@@ -104,17 +104,26 @@ PATHS = (
     Path(
         "rotate/config",
         fields=_ROTATION,
-        read=read_rotation,
-        update=write_rotation,
+        read=read_rotation_config,
+        update=write_rotation_config,
         setting=True,
         help="Automatic rotation.",
     ),
     Path("rotate/keyring", update=rotate_key, sudo=True, help="Rotate the barrier's encryption key."),
     Path(
-        "rotate/keyring/config", fields=_ROTATION, read=read_rotation, update=write_rotation, help="Automatic rotation."
+        "rotate/keyring/config",
+        fields=_ROTATION,
+        read=read_rotation_config,
+        update=write_rotation_config,
+        help="Automatic rotation.",
     ),
     *(
-        Path(pattern, read=read_backup, delete=delete_backup, help="Backup of the unseal keys from the last rekey.")
+        Path(
+            pattern,
+            read=read_unseal_key_backup,
+            delete=delete_unseal_key_backup,
+            help="Backup of the unseal keys from the last rekey.",
+        )
         for pattern in ("rekey/backup", "rotate/root/backup")
     ),
     *(

@@ -146,7 +146,7 @@ async def _collect_leases(engine: "SystemEngine", request: Request, limit: int) 
     return leases, await _scan_leases(engine, request.get("after", ""), collect_lease)
 
 
-async def read_owner(engine: "SystemEngine", request: Request) -> Response:
+async def list_owner_leases(engine: "SystemEngine", request: Request) -> Response:
     """List the leases of one owner."""
     limit: int = request.get("limit")
     if not 1 <= limit <= LEASES_MAX:
@@ -165,7 +165,7 @@ def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
     }
 
 
-async def revoke_owner(engine: "SystemEngine", request: Request) -> Response:
+async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Response:
     """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is spared."""
     if request.get("owner") == UNKNOWN_ID:
         raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")
@@ -202,7 +202,7 @@ PATHS: Final = (
             "after": _AFTER,
             "limit": Int(f"Maximum number of leases, up to {LEASES_MAX}.", default=LEASES_DEFAULT, query=True),
         },
-        read=read_owner,
+        read=list_owner_leases,
         sudo=True,
         answer={"leases": AnyValue("Leases, with lease_id, path, type, issue_time and expire_time."), "next": _NEXT},
         help="List the leases of an application.",
@@ -214,7 +214,7 @@ PATHS: Final = (
             "after": Text("The `next` cursor of the previous response.", max_length=500),
             "keep_tokens": Bool("Revoke only the secrets, and not the tokens.", default=False),
         },
-        update=revoke_owner,
+        update=revoke_owner_leases,
         sudo=True,
         where=Where.ACTIVE,
         answer={

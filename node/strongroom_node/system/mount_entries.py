@@ -133,7 +133,7 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
     return settings
 
 
-def tune_mount(parts: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
+def build_tuned_entry(parts: Components, mount: Mount, fields: dict[str, Any]) -> Mount:
     """Return the entry with the fields of a tune request applied. Raises BadRequest."""
     changes: dict[str, Any] = {name: fields[name] for name in ("description", "plugin_version") if name in fields}
     if fields.get("options"):
@@ -241,7 +241,7 @@ def _parse_options(options: dict[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in options.items()}
 
 
-def warn_of_ineffective_settings(parts: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
+def list_ineffective_setting_warnings(parts: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
     """Return warnings for the settings of an enable or tune request that this mount ignores.
 
     The pipeline warns about top-level `Ignored` fields, but does not inspect nested maps.

@@ -14,10 +14,10 @@ from strongroom_node.system.mount_entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
     build_mount_entry,
+    build_tuned_entry,
     describe_mount,
     describe_tune,
-    tune_mount,
-    warn_of_ineffective_settings,
+    list_ineffective_setting_warnings,
 )
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -46,7 +46,7 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
     """Mount a secrets engine."""
     mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=False)
     await engine.core.moves.enable(mount)
-    return warn_of_ineffective_settings(engine.parts, mount, request.fields)
+    return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
 
 
 async def disable_mount(engine: "SystemEngine", request: Request) -> None:
@@ -78,10 +78,10 @@ async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Re
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
     """Change the settings that the request names. Nothing is written if they are unchanged."""
     mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
-    tuned = tune_mount(engine.parts, mount, request.fields)
+    tuned = build_tuned_entry(engine.parts, mount, request.fields)
     if tuned != mount:
         await engine.core.moves.tune(mount, tuned)
-    return warn_of_ineffective_settings(engine.parts, tuned, request.fields)
+    return list_ineffective_setting_warnings(engine.parts, tuned, request.fields)
 
 
 def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:

@@ -64,7 +64,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     leases, registry = request.get("leases") or {}, engine.core.parts.watchers
     previous = validate_indexes(request.get("paths") or {}, leases)
     caller = _Caller(request.token, request.remote_address)
-    check = partial(_check, engine.parts, registry.indexes, caller, previous, frozenset(leases))
+    check = partial(_compute_watch_result, engine.parts, registry.indexes, caller, previous, frozenset(leases))
     encode = partial(_encode_response, request.id)
     pending = Watch(registry, request.token, seconds, check, encode, size=sum(map(len, previous)))
     return Response(stream=Stream(pending, JSON))
@@ -74,7 +74,7 @@ def _encode_response(request_id: str, result: Result) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=result)))
 
 
-def _check(
+def _compute_watch_result(
     parts: Components, cache: IndexCache, caller: _Caller, previous: Indexes, leases: frozenset[str]
 ) -> Result | None:
     """Compute the result from the current state and the token's current permissions."""
@@ -91,14 +91,14 @@ def _check(
     keys_left = KEYS_MAX
     for name in previous:
         if name in leases:
-            current[name] = _look_up_lease(parts, entry, name)
+            current[name] = _get_lease_validity(parts, entry, name)
         else:
-            current[name], key_count = _look_up_path(parts, cache, acl, name, has_budget=keys_left > 0)
+            current[name], key_count = _get_path_index(parts, cache, acl, name, has_budget=keys_left > 0)
             keys_left -= key_count
     return compare_indexes(previous, current)
 
 
-def _look_up_lease(parts: Components, entry: TokenEntry, lease_id: str) -> int | str:
+def _get_lease_validity(parts: Components, entry: TokenEntry, lease_id: str) -> int | str:
     """Return 1 for a valid lease of the token, and 0 once it is revoked or has expired.
 
     The record's own index would also wake the client for each of its renewals.
@@ -111,7 +111,7 @@ def _look_up_lease(parts: Components, entry: TokenEntry, lease_id: str) -> int |
     return 0 if 0 < lease.expire_time <= parts.now() else 1
 
 
-def _look_up_path(
+def _get_path_index(
     parts: Components, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool
 ) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def wrap_data(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
+async def echo_data_for_wrapping(engine: "SystemEngine", request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Echo the request data, which the pipeline then wraps."""
     if not request.wrap_ttl:
         raise BadRequest("endpoint requires response wrapping to be used")
@@ -58,7 +58,7 @@ async def read_public_key(engine: "SystemEngine", request: Request) -> Response:
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the request's own.", secret=True)}
 
 PATHS: Final = (
-    Path("wrapping/wrap", update=wrap_data, arbitrary=True, help="Wrap any JSON object."),
+    Path("wrapping/wrap", update=echo_data_for_wrapping, arbitrary=True, help="Wrap any JSON object."),
     Path(
         "wrapping/unwrap",
         fields=_TOKEN,

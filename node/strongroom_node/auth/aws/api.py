@@ -27,7 +27,7 @@ class EC2Instance:
 
 
 class AWSAccountClient(AWS):
-    """A client for the principals and instances of one AWS account. Create it with `connect_to_account`."""
+    """A client for the principals and instances of one AWS account. Create it with `create_account_client`."""
 
     def __init__(self, engine: AWSAuthEngine, keys: AWSKeys) -> None:
         """Use the credentials for one account."""
@@ -95,7 +95,7 @@ class AWSAccountClient(AWS):
         return parse_temporary_credentials(root)
 
 
-async def connect_to_account(engine: AWSAuthEngine, account: str) -> AWSAccountClient:
+async def create_account_client(engine: AWSAuthEngine, account: str) -> AWSAccountClient:
     """Return a client for an account, with the mount's credentials or those of the role in `config/sts`."""
     client = engine.get_client_config()
     keys = (

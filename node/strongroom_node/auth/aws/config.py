@@ -31,20 +31,20 @@ _METADATA: Final = {
 }
 
 
-def _describe_client(client: ClientConfig) -> dict[str, Any]:
+def _describe_client_config(client: ClientConfig) -> dict[str, Any]:
     """Return the client configuration without the secret key."""
     settings = {name: value for name, value in msgspec.structs.asdict(client).items() if name != "secret_key"}
     return settings | ENTERPRISE_DEFAULTS
 
 
-def _update_client(before: ClientConfig | None, request: Request) -> ClientConfig:
+def _update_client_config(before: ClientConfig | None, request: Request) -> ClientConfig:
     """Return the client configuration updated with the request's fields. Raise BadRequest for an invalid endpoint."""
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
         check_endpoint(name, request.get(name, ""))
     return apply_request_fields(before or ClientConfig(), request)
 
 
-def _update_identity(before: IdentityConfig | None, request: Request) -> IdentityConfig:
+def _update_identity_config(before: IdentityConfig | None, request: Request) -> IdentityConfig:
     """Return the updated identity settings, or raise BadRequest. The value `default` resets a metadata list."""
     unset = {name: getattr(IdentityConfig(), name) for name in _METADATA if request.fields.get(name) == ["default"]}
     identity = apply_request_fields(before or IdentityConfig(), request, **unset)
@@ -57,7 +57,7 @@ def _update_identity(before: IdentityConfig | None, request: Request) -> Identit
     return identity
 
 
-def _build_account(_before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
+def _build_sts_role(_before: STSRoleConfig | None, request: Request) -> STSRoleConfig:
     """Build an account's STS role setting from the request. Raise BadRequest for an invalid ARN."""
     role = request.get("sts_role", "")
     try:
@@ -85,9 +85,9 @@ PATHS = (
     *CLIENT.paths(
         "config/client",
         fields=_CLIENT_FIELDS,
-        describe=_describe_client,
+        describe=_describe_client_config,
         answer=ENTERPRISE_RESPONSE,
-        decide=_update_client,
+        decide=_update_client_config,
         delete=CLIENT.delete,
         has_create=True,
         help="Configure the credentials and endpoints for AWS API calls.",
@@ -103,7 +103,7 @@ PATHS = (
             "ec2_metadata": StringList("Metadata fields for the tokens and aliases of EC2 logins."),
         },
         describe=msgspec.structs.asdict,
-        decide=_update_identity,
+        decide=_update_identity_config,
         help="Configure identity aliases and their metadata.",
     ),
     *ACCOUNTS.paths(
@@ -114,7 +114,7 @@ PATHS = (
             "external_id": Text("External ID for assuming the role."),
         },
         describe=msgspec.structs.asdict,
-        decide=_build_account,
+        decide=_build_sts_role,
         has_create=True,
         help="Manage the STS role for an AWS account.",
         list_help="List the accounts that have an STS role.",

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.documents import IdentityDocument, verify_identity_document
 from strongroom_node.auth.aws.engine import EC2, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
@@ -32,7 +32,7 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
         raise BadRequest(f"auth method ec2 not allowed for role {name[:64]}")
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
-    aws = await connect_to_account(engine, document.account_id)
+    aws = await create_account_client(engine, document.account_id)
     instance = await aws.fetch_instance(document.instance_id, document.region, document.account_id)
     await check_instance(aws, role, instance, document.account_id, document.region)
     require_unchanged(role, engine.get_role(name))
@@ -138,7 +138,7 @@ async def renew(engine: AWSAuthEngine, request: Request, role: Role, known: dict
     if request.auth is None:
         raise PermissionDenied
     _require_access_entry(engine.view, known["instance_id"])
-    aws = await connect_to_account(engine, known["account_id"])
+    aws = await create_account_client(engine, known["account_id"])
     await aws.fetch_instance(known["instance_id"], known["region"], known["account_id"])
     now = engine.system.now()
     expiry = now + _compute_entry_ttl(engine, role, known["max_ttl"])

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.auth.aws import ec2
-from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.arn import IAMPrincipal, is_bound, is_bound_for_any_path, is_wildcard, parse_arn
 from strongroom_node.auth.aws.caller import SignedSTSRequest, parse_signed_request
 from strongroom_node.auth.aws.engine import IAM, ROLES, AWSAuthEngine, Role
@@ -101,7 +101,7 @@ async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrin
         raise PermissionDenied("IAM principal does not belong to the role")
     if not role.inferred_entity_type:
         return ""
-    aws, region = await connect_to_account(engine, principal.account), role.inferred_aws_region
+    aws, region = await create_account_client(engine, principal.account), role.inferred_aws_region
     instance = await aws.fetch_instance(principal.session, region, principal.account)
     await check_instance(aws, role, instance, principal.account, region)
     return instance.id
@@ -110,12 +110,12 @@ async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrin
 async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role is bound to the principal. Query AWS for its path only if a wildcard needs it."""
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
-    if _is_named(role, principal, arn, user_id) or is_bound_for_any_path(principal, wildcards):
+    if _role_names_principal(role, principal, arn, user_id) or is_bound_for_any_path(principal, wildcards):
         return True
     return bool(wildcards) and is_bound(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
 
 
-def _is_named(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
+def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role names the principal: by unique ID if it resolves IDs, otherwise by ARN.
 
     The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
@@ -129,7 +129,7 @@ async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn:
     """Return the principal's ARN including its path, which the ARN of an assumed role lacks."""
     if principal.kind == "user":
         return arn
-    full, unique_id = await (await connect_to_account(engine, principal.account)).fetch_full_arn(principal)
+    full, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)
     if unique_id != user_id:
         raise PermissionDenied("IAM principal no longer exists")
     return full

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.auth.aws.api import connect_to_account
+from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.arn import is_wildcard, parse_arn, validate_bound_arn
 from strongroom_node.auth.aws.engine import EC2, IAM, INSTANCE, ROLES, AWSAuthEngine, Role
 from strongroom_node.sdk.aws import AWSErrorResponse
@@ -78,7 +78,9 @@ async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, .
         if not is_wildcard(arn):
             principal = parse_arn(arn)
             try:
-                ids.append((await (await connect_to_account(engine, principal.account)).fetch_full_arn(principal))[1])
+                ids.append(
+                    (await (await create_account_client(engine, principal.account)).fetch_full_arn(principal))[1]
+                )
             except AWSErrorResponse as error:
                 raise BadRequest(f"unable to resolve ARN {arn!r} to internal ID: {error.messages[0]}") from error
     return tuple(ids)

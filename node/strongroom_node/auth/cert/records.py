@@ -69,11 +69,12 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         if encode_serial(certificate.serial_number) not in self.serials:
             return False
         return (
-            certificate.issuer.public_bytes() == self.issuer or normalize_name(certificate.issuer) == self.issuer_text
+            certificate.issuer.public_bytes() == self.issuer
+            or normalize_distinguished_name(certificate.issuer) == self.issuer_text
         )
 
 
-def normalize_name(name: x509.Name) -> str:
+def normalize_distinguished_name(name: x509.Name) -> str:
     """Normalize a name for comparison, ignoring case, extra spaces and string types (RFC 5280, section 7.1)."""
     return " ".join(name.rfc4514_string().casefold().split())
 
@@ -83,7 +84,7 @@ def encode_serial(number: int) -> bytes:
     return abs(number).to_bytes((number.bit_length() + 7) // 8)
 
 
-def _record_new_revocations(tx: Transaction, _key: str, before: StoredCRL | None, after: StoredCRL | None) -> None:
+def _invalidate_pending_logins(tx: Transaction, _key: str, before: StoredCRL | None, after: StoredCRL | None) -> None:
     """Invalidate logins that are waiting for MFA, unless the new CRL revokes no additional certificates."""
     if after is not None and (
         before is None or before.issuer_text != after.issuer_text or not after.serials <= before.serials
@@ -94,5 +95,5 @@ def _record_new_revocations(tx: Transaction, _key: str, before: StoredCRL | None
 REVOKED: Final = "revoked"
 """Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-CRLS: Final = Records("crl/", StoredCRL, on_change=_record_new_revocations)
+CRLS: Final = Records("crl/", StoredCRL, on_change=_invalidate_pending_logins)
 ROLES: Final = Records("cert/", Role)

@@ -6,7 +6,7 @@ import structlog
 from cryptography import x509
 
 from strongroom_node.auth.cert.engine import CertEngine
-from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, normalize_name
+from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, normalize_distinguished_name
 from strongroom_node.sdk.certificates import UNREADABLE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
@@ -109,11 +109,11 @@ def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> Sto
         raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")
     try:
         crl = (x509.load_pem_x509_crl if _PEM in data else x509.load_der_x509_crl)(data)
-        issuer_text = normalize_name(crl.issuer)
-        named = [each for each in authorities if normalize_name(each.subject) == issuer_text]
+        issuer_text = normalize_distinguished_name(crl.issuer)
+        named = [each for each in authorities if normalize_distinguished_name(each.subject) == issuer_text]
         if named and not any(crl.is_signature_valid(each.public_key()) for each in named):  # type: ignore[arg-type]
             raise BadRequest("the CRL is not signed by its issuer")
-        _require_complete(crl)
+        _reject_partial_crl(crl)
         next_update = crl.next_update_utc
         serials = frozenset(encode_serial(each.serial_number) for each in crl)
         return StoredCRL(
@@ -129,7 +129,7 @@ def parse_crl(data: bytes, url: str, authorities: list[x509.Certificate]) -> Sto
         raise BadRequest(f"failed to parse CRL: {str(error)[:200]}") from None
 
 
-def _require_complete(crl: x509.CertificateRevocationList) -> None:
+def _reject_partial_crl(crl: x509.CertificateRevocationList) -> None:
     """Raise BadRequest for a CRL that may not list all revoked certificates of its issuer.
 
     Used in place of a complete CRL, it would let revoked certificates log in (RFC 5280, 5.2 and 5.3).

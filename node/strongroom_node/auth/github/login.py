@@ -21,14 +21,14 @@ async def login(engine: GitHubEngine, request: Request) -> Response | None:
     config = engine.get_config()
     if config is None:
         raise BadRequest("configuration has not been set")
-    login = await _verify_membership(engine, config, request, token)
+    login = await _build_login_for_org_member(engine, config, request, token)
     response, organization = Response(login=login), login.metadata["org"]
     if organization.lower() != config.organization.lower():
         response.warn(f'the organization name has changed to "{organization}": update it in the configuration')
     return response
 
 
-async def _verify_membership(engine: GitHubEngine, config: Config, request: Request, token: str) -> Login:
+async def _build_login_for_org_member(engine: GitHubEngine, config: Config, request: Request, token: str) -> Login:
     """Build the login for a GitHub token. Raise PermissionDenied unless its owner is in the organization."""
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
@@ -68,7 +68,7 @@ async def renew(engine: GitHubEngine, request: Request) -> Response | None:
     token, config = request.auth, engine.get_config()
     if token is None or config is None:
         raise BadRequest("failed to renew entry: the configuration was deleted")
-    login = await _verify_membership(engine, config, request, str(request.secret_data.get("token", "")))
+    login = await _build_login_for_org_member(engine, config, request, str(request.secret_data.get("token", "")))
     require_same_policies(token, login.token)
     return Response(login=login)
 

@@ -59,7 +59,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Replace the whole configuration, after fetching every key set that it names."""
     config = apply_request_fields(Config(state_key=random_bytes(32)), request)
-    _check_source(config)
+    _check_key_source(config)
     _check_client(config)
     warnings = await _check_provider_config(engine, config)
     checks = (_check_key_set(source) for source in config.split_by_key_set())
@@ -88,7 +88,7 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
     return [f"these keys of provider_config have no effect: {', '.join(sorted(unused))}"] if unused else []
 
 
-def _check_source(config: Config) -> None:
+def _check_key_source(config: Config) -> None:
     if sum(bool(getattr(config, name)) for name in SOURCES) != 1:
         raise BadRequest(
             "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set"

@@ -71,7 +71,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
     issuer = engine.require_issuer()
-    begun, role = _resume_login(engine, issuer, request)
+    begun, role = _load_login_state_and_role(engine, issuer, request)
     given = str(request.get("client_nonce", "")).encode("utf-8", "surrogatepass")
     mine = state.derive_secret(issuer.config.state_key, "client", given)
     if begun.client_nonce and not hmac.compare_digest(begun.client_nonce, mine):
@@ -103,7 +103,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     issuer = engine.require_issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
-    begun, role = _resume_login(engine, issuer, request)
+    begun, role = _load_login_state_and_role(engine, issuer, request)
     token = str(request.get("id_token", ""))
     if token:
         await _verify_id_token(engine, issuer, begun, role, token)
@@ -114,7 +114,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     return Response(raw=EncodedResponse(200, b"Return to your terminal to finish the login.\n", "text/plain"))
 
 
-def _resume_login(engine: JWTEngine, issuer: TokenIssuer, request: Request) -> tuple[OAuthState, Role]:
+def _load_login_state_and_role(engine: JWTEngine, issuer: TokenIssuer, request: Request) -> tuple[OAuthState, Role]:
     """Return the state and role of the login that a request continues.
 
     Raises BadRequest for an invalid state or role, or PermissionDenied for an address outside the bound CIDRs.

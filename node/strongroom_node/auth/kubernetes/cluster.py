@@ -146,7 +146,7 @@ async def fetch_alias_metadata(cluster: KubernetesClient, account: ServiceAccoun
     return {key.removeprefix(_ALIAS_PREFIX): value for key, value in annotations if key.startswith(_ALIAS_PREFIX)}
 
 
-async def has_account(cluster: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:
+async def service_account_exists(cluster: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:
     """Return whether the account exists with this UID, or None if the API denies access to service accounts.
 
     The caller must have validated the names.

@@ -12,8 +12,8 @@ from strongroom_node.auth.kubernetes.cluster import (
     connect,
     fetch_alias_metadata,
     fetch_namespace_labels,
-    has_account,
     review_token,
+    service_account_exists,
 )
 from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
 from strongroom_node.auth.kubernetes.selector import parse_selector
@@ -118,7 +118,7 @@ async def _verify_account(
 ) -> None:
     """Raise PermissionDenied if the cluster shows that the account of a login is gone."""
     namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
-    exists = await has_account(cluster, namespace, name, uid)
+    exists = await service_account_exists(cluster, namespace, name, uid)
     if exists is False:
         raise PermissionDenied("the service account no longer exists")
     if exists is None and token and (account := revalidate_token(token, now)) is not None:

@@ -86,7 +86,7 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     found = found or await _find_user(connection, settings, username)
     if found is None and may_be_hidden:
         found = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
-    if found is None or _is_spelled_otherwise(username, found.texts(settings.userattr)):
+    if found is None or _matched_other_spelling(username, found.texts(settings.userattr)):
         return None
     name, former_names = await _resolve_alias_names(connection, settings, found, username)
     is_spelling_known = bool(found.texts(settings.userattr)) or settings.case_sensitive_names
@@ -107,7 +107,7 @@ async def _list_folded_spellings(connection: Connection, settings: Settings, use
     return spellings if other is not None and own is not None and own.dn == other.dn else ()
 
 
-def _is_spelled_otherwise(username: str, names: list[str]) -> bool:
+def _matched_other_spelling(username: str, names: list[str]) -> bool:
     """Return whether the directory matched the typed name to a different spelling, such as `strasse` to `straße`.
 
     Each spelling would get its own lockout counter, and possibly its own entity. Source: RFC 4518, section 2.2; RFC

@@ -57,7 +57,7 @@ def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "Age
     )
 
 
-def run_program(context: Context, program: Literal["agent", "proxy"]) -> int:
+def run_agent_or_proxy(context: Context, program: Literal["agent", "proxy"]) -> int:
     """Load the configuration, then check it or run the agent or the proxy until it exits."""
     from strongroom_node.agent.errors import AgentFailed
     from strongroom_node.agent.plan import load_plan
@@ -88,7 +88,7 @@ environment of a child process. It accepts the configuration of Vault Agent.
     $ vault agent -config=/etc/vault/agent.hcl -check
 
 To generate a configuration from existing secrets, see "vault agent generate-config -h".""",
-    partial(run_program, program="agent"),
+    partial(run_agent_or_proxy, program="agent"),
     flags=FLAGS,
 )
 
@@ -99,6 +99,6 @@ cache logins and secrets. It accepts the configuration of Vault Proxy.
 
     $ vault proxy -config=/etc/vault/proxy.hcl
     $ vault proxy -config=/etc/vault/proxy.hcl -check""",
-    partial(run_program, program="proxy"),
+    partial(run_agent_or_proxy, program="proxy"),
     flags=FLAGS,
 )

@@ -91,7 +91,9 @@ def _generate_config(context: Context) -> int:
 def _build_templates(context: Context) -> Iterator[str]:
     """Yield an `env_template` for each field of each secret. Variables that would share a name get a number."""
     names: set[str] = set()
-    for secret in dict.fromkeys(secret for path in context.flags.get_list("path") for secret in _expand(context, path)):
+    for secret in dict.fromkeys(
+        secret for path in context.flags.get_list("path") for secret in _expand_secret_paths(context, path)
+    ):
         path, prefix = (
             (secret.build_v2_path("data"), ".Data.data") if secret.version == 2 else (secret.v1_path, ".Data")
         )
@@ -109,7 +111,7 @@ def _build_templates(context: Context) -> Iterator[str]:
             yield _TEMPLATE.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
 
 
-def _expand(context: Context, argument: str) -> Iterator[KVPath]:
+def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     """Yield the secret at a path, or every secret below a path that ends in `/*`."""
     path = clean_path(argument)
     is_tree, path = path.endswith("/*"), path.removesuffix("/*")

@@ -64,7 +64,9 @@ def _fetch_entries(
             nodes |= {node["node_id"]: node for node in data["nodes"]}
             cursor = data["next"]
             if not cursor or (
-                limit and len(entries) >= limit and _is_settled(sorted(entries)[-limit][0], data["nodes"])
+                limit
+                and len(entries) >= limit
+                and _have_all_nodes_searched_to(sorted(entries)[-limit][0], data["nodes"])
             ):
                 break
             progress.show_count("Searching", len(entries), "entries")
@@ -72,7 +74,7 @@ def _fetch_entries(
     return newest[: limit or None], list(nodes.values()), bool(cursor) or 0 < limit < len(newest)
 
 
-def _is_settled(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
+def _have_all_nodes_searched_to(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
     """Return whether every node has searched back to a time, so that none can still find a newer entry."""
     return all((node["searched_from"] or "") <= oldest_time for node in nodes)
 

@@ -17,7 +17,7 @@ _ERROR_PREFIX: Final = "Error verifying the audit log"
 _WRITE_GRACE_SECONDS: Final = 0.5
 
 
-def _complete_line(start: bytes, file: IO[bytes]) -> bytes:
+def _wait_for_line_end(start: bytes, file: IO[bytes]) -> bytes:
     """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
     time.sleep(_WRITE_GRACE_SECONDS)
     return start + file.readline()
@@ -39,7 +39,7 @@ class _Lines:
                 with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
                     for line in file:
                         count += 1
-                        yield line if line.endswith(b"\n") else _complete_line(line, file)
+                        yield line if line.endswith(b"\n") else _wait_for_line_end(line, file)
             except OSError as error:
                 raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
 

@@ -94,10 +94,10 @@ def _list_path(context: Context) -> int:
         query["after"] = context.flags.get_string("after")
     if context.flags.get_int("limit") > 0:
         query["limit"] = str(context.flags.get_int("limit"))
-    return print_listing(context, path, query)
+    return fetch_and_print_keys(context, path, query)
 
 
-def print_listing(context: Context, path: str, query: dict[str, str | list[str]]) -> int:
+def fetch_and_print_keys(context: Context, path: str, query: dict[str, str | list[str]]) -> int:
     """Fetch and print the keys at a path."""
     secret = context.call(f"Error listing {path}", "GET", path, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.wrap_info is not None:

@@ -10,7 +10,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import wrap_text
-from strongroom_node.cli.output import print_once, print_value, print_warnings
+from strongroom_node.cli.output import print_unrecoverable_output, print_value, print_warnings
 
 SHARES_DEFAULT: Final = 5
 THRESHOLD_DEFAULT: Final = 3
@@ -47,7 +47,7 @@ def _run_init(context: Context) -> int:
     body = build_init_body(context, is_auto=is_auto)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
     shares = _build_result(response, body, is_auto=is_auto)
-    code = print_once(context, lambda shown: _print_keys(shown, shares))
+    code = print_unrecoverable_output(context, lambda shown: _print_keys(shown, shares))
     print_warnings(context, _coerce_strings(response.get("warnings")))
     if not shares["root_token"]:
         raise CommandFailed(wrap_text(NO_ROOT_TOKEN.format(program=context.program), 0))

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from strongroom_client.response import Body, ResponseEnvelope, sort_keys
 from strongroom_node.cli.command import MANY, Command
-from strongroom_node.cli.commands.data import print_listing, print_write_response
+from strongroom_node.cli.commands.data import fetch_and_print_keys, print_write_response
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -117,11 +117,11 @@ def _write_version(context: Context, kv: KVPath, body: Body) -> int:
     try:
         reply = context.call(f"Error writing data to {path}", "PUT", path, body)
     except CommandFailed as error:
-        raise _add_current_version(context, kv, error) from error.__cause__
+        raise _add_version_to_cas_error(context, kv, error) from error.__cause__
     return print_version(context, path, reply.envelope())
 
 
-def _add_current_version(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
+def _add_version_to_cas_error(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
     """Add the current version to a check-and-set error, if the token may read the metadata."""
     if "check-and-set parameter did not match" not in str(error):
         return error
@@ -160,7 +160,7 @@ def _patch_secret(context: Context) -> int:
     if method not in {"", "patch", "rw"}:
         raise CommandFailed(f"Unsupported method provided to -method flag: {method}")
     if method == "rw":
-        return _read_then_write(context, kv, data)
+        return _patch_by_read_modify_write(context, kv, data)
     return _send_merge_patch(context, kv, data, is_only=method == "patch")
 
 
@@ -172,14 +172,14 @@ def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_only: bool
         reply = context.call(f"Error writing data to {path}", "PATCH", path, {"data": data, "options": options})
     except CommandFailed as error:
         if not is_only and error.status in {403, 405}:
-            return _read_then_write(context, kv, data)
+            return _patch_by_read_modify_write(context, kv, data)
         if error.is_not_found:
             return report_no_value(context, path)
-        raise _add_current_version(context, kv, error) from error.__cause__
+        raise _add_version_to_cas_error(context, kv, error) from error.__cause__
     return print_version(context, path, reply.envelope())
 
 
-def read_before_write(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
+def read_version_for_update(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
     """Read a version's data and metadata in preparation for a write. A 404 is returned, not raised."""
     client = context.create_client()
     query: dict[str, str | list[str]] = {"version": str(version)} if version else {}
@@ -189,9 +189,9 @@ def read_before_write(context: Context, path: str, version: int = 0) -> Response
     ).envelope()
 
 
-def _read_then_write(context: Context, kv: KVPath, data: Body) -> int:
+def _patch_by_read_modify_write(context: Context, kv: KVPath, data: Body) -> int:
     path = kv.build_v2_path("data")
-    secret = read_before_write(context, path)
+    secret = read_version_for_update(context, path)
     body = (secret.data if secret is not None else None) or {}
     current, metadata = body.get("data"), body.get("metadata")
     if not isinstance(current, dict) or not isinstance(metadata, dict):
@@ -210,7 +210,9 @@ def _list_secrets(context: Context) -> int:
             raise UsageFailed("Not enough arguments (expected 1, got 0)")
         context = context._replace(arguments=[""])
     kv = resolve_kv_path(context)
-    return print_listing(context, kv.build_v2_path("metadata") if kv.version == 2 else kv.v1_path, {"list": "true"})
+    return fetch_and_print_keys(
+        context, kv.build_v2_path("metadata") if kv.version == 2 else kv.v1_path, {"list": "true"}
+    )
 
 
 GET: Final = Command(

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import print_delete_response, print_write_response
-from strongroom_node.cli.commands.kv import read_before_write, report_missing_version
+from strongroom_node.cli.commands.kv import read_version_for_update, report_missing_version
 from strongroom_node.cli.commands.kv_path import MOUNT, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
@@ -69,11 +69,11 @@ def _roll_back_secret(context: Context) -> int:
     if kv.version != 2:
         raise CommandFailed("K/V engine mount must be version 2 for rollback support")
     path = kv.build_v2_path("data")
-    latest = read_before_write(context, path)
+    latest = read_version_for_update(context, path)
     metadata = ((latest.data if latest else None) or {}).get("metadata")
     if not isinstance(metadata, dict) or "version" not in metadata:
         return report_no_value(context, path)
-    target = read_before_write(context, path, version)
+    target = read_version_for_update(context, path, version)
     body = (target.data if target else None) or {}
     data, about = body.get("data"), body.get("metadata")
     if isinstance(about, dict) and about.get("destroyed"):

@@ -4,7 +4,7 @@ from typing import Final
 
 from strongroom_client.request import clean_path
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.data import print_listing
+from strongroom_node.cli.commands.data import fetch_and_print_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
@@ -40,7 +40,7 @@ def _delete_namespace(context: Context) -> int:
 
 def _list_namespaces(context: Context) -> int:
     if context.format != "table" or context.flags.get_bool("detailed"):
-        return print_listing(context, "sys/namespaces", {"list": "true"})
+        return fetch_and_print_keys(context, "sys/namespaces", {"list": "true"})
     reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query={"list": "true"}, not_found_ok=True)
     keys = reply.data().get("keys")
     if not isinstance(keys, list) or not keys:

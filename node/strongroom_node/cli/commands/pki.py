@@ -35,7 +35,7 @@ def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     return found
 
 
-def _compare_issuers(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
+def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
     """Evaluate each criterion for whether `parent` issued `child`."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
@@ -68,7 +68,7 @@ def _read_key_id(certificate: Any, kind: Any) -> bytes | None:
 
 def _verify_sign(context: Context) -> int:
     parent, child = context.arguments
-    found = _compare_issuers(_read_issuer(context, parent), _read_issuer(context, child))
+    found = _evaluate_issuance_criteria(_read_issuer(context, parent), _read_issuer(context, child))
     if context.format != "table":
         return print_value(context, found)
     context.streams.print_line(f"issuer:{parent}\nissued:{child}\n")
@@ -85,7 +85,7 @@ def _list_intermediates(context: Context) -> int:
     for place in places:
         for path in [place] if "/issuer/" in place else _list_issuers(context, place):
             child = _read_issuer(context, path)
-            compared = _compare_issuers(parent, child)
+            compared = _evaluate_issuance_criteria(parent, child)
             name = child.get("issuer_name") if context.flags.get_bool("use_names") else ""
             found[f"{path.partition('/issuer/')[0]}/issuer/{name}" if name else path] = all(
                 compared[criterion] for flag, criterion in _CRITERIA if context.flags.get_bool(flag.name)

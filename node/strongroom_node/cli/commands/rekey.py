@@ -10,7 +10,7 @@ from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_key_value_table
-from strongroom_node.cli.output import print_once, print_secret, print_value
+from strongroom_node.cli.output import print_secret, print_unrecoverable_output, print_value
 from strongroom_node.cli.streams import NotTerminal
 
 _COMMON: Final = "Common Options"
@@ -133,7 +133,7 @@ def _submit_share(context: Context, base: str) -> int:
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
-    return print_once(context, lambda shown: _print_keys(shown, status, response))
+    return print_unrecoverable_output(context, lambda shown: _print_keys(shown, status, response))
 
 
 def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:

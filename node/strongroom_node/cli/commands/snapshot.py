@@ -49,7 +49,7 @@ def _save_snapshot(context: Context) -> int:
     try:
         with ProgressLine(context.streams.stderr) as progress:
             _download_snapshot(context, partial, progress)
-            _read(partial, progress)
+            _verify_snapshot_file(partial, progress)
         os.replace(partial, path)  # noqa: PTH105
         _sync_directory(os.path.dirname(os.path.abspath(path)))  # noqa: PTH100, PTH120  -- pathlib costs 5 ms
     except DryRun:
@@ -70,13 +70,13 @@ def _download_snapshot(context: Context, partial: str, progress: ProgressLine) -
             os.unlink(partial)  # noqa: PTH108
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
-            _write_response(descriptor, response, progress)
+            _write_body_to_file(descriptor, response, progress)
         except BaseException:  # interrupts too: a partial file must not fill the disk
             os.unlink(partial)  # noqa: PTH108
             raise
 
 
-def _write_response(descriptor: int, response: HTTPResponse, progress: ProgressLine) -> None:
+def _write_body_to_file(descriptor: int, response: HTTPResponse, progress: ProgressLine) -> None:
     size = 0
     with os.fdopen(descriptor, "wb") as file:
         for data in iter_chunks(lambda: response.read(CHUNK_BYTES)):
@@ -89,7 +89,7 @@ def _write_response(descriptor: int, response: HTTPResponse, progress: ProgressL
         raise ResponseInvalid("incomplete snapshot, unable to read complete file")
 
 
-def _read(path: str, progress: ProgressLine, counter: KeyCounter | None = None) -> SnapshotArchive:
+def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter | None = None) -> SnapshotArchive:
     """Verify a snapshot file, and count its keys if a counter is provided. Raises CorruptArchive or OSError."""
     total_bytes = os.path.getsize(path)  # noqa: PTH202
     with open(path, "rb") as file:  # noqa: PTH123
@@ -139,7 +139,7 @@ def _inspect_snapshot(context: Context) -> int:
     counter = _create_counter(context)
     try:
         with ProgressLine(context.streams.stderr) as progress:
-            archive = _read(path, progress, counter)
+            archive = _verify_snapshot_file(path, progress, counter)
     except CorruptArchive as error:
         raise CommandFailed(f"Error reading the snapshot: {error}") from error
     except OSError as error:

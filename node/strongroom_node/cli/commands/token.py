@@ -44,7 +44,7 @@ def _renew_token(context: Context) -> int:
     return print_secret(context, reply.envelope())
 
 
-def _check_revoke(context: Context) -> None:
+def _check_revoke_arguments(context: Context) -> None:
     """Raise UsageFailed if the flags and arguments of `token revoke` conflict."""
     flags, count = context.flags, len(context.arguments)
     mode, is_accessor = flags.get_string("mode"), flags.get_bool("accessor")
@@ -62,7 +62,7 @@ def _check_revoke(context: Context) -> None:
 
 
 def _revoke_token(context: Context) -> int:
-    _check_revoke(context)
+    _check_revoke_arguments(context)
     flags, arguments = context.flags, [argument.strip() for argument in context.arguments]
     mode, is_accessor, is_self = flags.get_string("mode"), flags.get_bool("accessor"), flags.get_bool("self")
     doing = "Error revoking token"

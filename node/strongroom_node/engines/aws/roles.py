@@ -72,10 +72,12 @@ def compact_policy(document: str) -> str:
             raise BadRequest("cannot parse policy document: it is not a JSON object")
         return msgspec.json.format(document, indent=-1)
     except (ValueError, msgspec.DecodeError, RecursionError) as error:
-        raise BadRequest(f"cannot parse policy document: it is not valid JSON{_locate_error(document)}") from error
+        raise BadRequest(
+            f"cannot parse policy document: it is not valid JSON{_describe_error_line(document)}"
+        ) from error
 
 
-def _locate_error(document: str) -> str:
+def _describe_error_line(document: str) -> str:
     """Return the line of a syntax error, which only the standard library reports."""
     try:
         json.loads(document)

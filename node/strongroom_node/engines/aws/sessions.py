@@ -113,9 +113,9 @@ def merge_policies(documents: list[str]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"), ensure_ascii=False)
 
 
-async def _revoke(_engine: AWSSecretsEngine, _request: Request) -> Response | None:
+async def _ignore_revocation(_engine: AWSSecretsEngine, _request: Request) -> Response | None:
     """Do nothing: the credentials cannot be revoked, and expire with the lease."""
     return None
 
 
-SESSION: Final = SecretType("sessions", _revoke)
+SESSION: Final = SecretType("sessions", _ignore_revocation)

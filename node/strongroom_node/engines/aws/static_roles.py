@@ -95,7 +95,7 @@ async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
     await tx.commit()
     if not role.access_key:
         try:
-            await _rotate(engine, name)
+            await _rotate_key_if_due(engine, name)
         except Unavailable:
             raise  # the task retries
         except RequestError:
@@ -111,7 +111,7 @@ async def _delete_record(engine: AWSSecretsEngine, name: str) -> None:
     await tx.commit()
 
 
-async def _rotate(engine: AWSSecretsEngine, name: str) -> float | None:
+async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | None:
     """Rotate the key if it is due. Return the due time if that is still in the future."""
     async with engine.rotating:
         role = STATIC_ROLES.get(engine.view, name)
@@ -156,7 +156,7 @@ async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole)
         await _delete_key(engine, role.username, access_key)
 
 
-async def _delete(engine: AWSSecretsEngine, request: Request) -> Response | None:
+async def _delete_role_and_keys(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Delete the keys created for a role, then the role. The IAM user remains."""
     async with engine.rotating:  # a concurrent rotation would leave its new key in AWS
         role = STATIC_ROLES.find(engine, request)
@@ -184,7 +184,7 @@ async def _call_iam(engine: AWSSecretsEngine, action: str, username: str) -> ET.
         raise translate_rejection(error) from None
 
 
-async def _read_key(engine: AWSSecretsEngine, request: Request) -> Response | None:
+async def _read_static_credentials(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Return the latest key and the time of the next rotation."""
     role = STATIC_ROLES.find(engine, request)
     if role is None:
@@ -199,7 +199,7 @@ def _describe(role: StaticIAMRole) -> dict[str, Any]:
     return with_whole_seconds({name: getattr(role, name) for name in ("username", "rotation_period", "keys")})
 
 
-TASK: Final = TaskType("rotate", _rotate)
+TASK: Final = TaskType("rotate", _rotate_key_if_due)
 
 PATHS = (
     *STATIC_ROLES.paths(
@@ -213,14 +213,14 @@ PATHS = (
             ),
         },
         write=_write,
-        delete=_delete,
+        delete=_delete_role_and_keys,
         describe=_describe,
         help="Manage static roles, whose access keys are rotated.",
         list_help="List static roles.",
     ),
     Path(
         "static-creds/{name}",
-        read=_read_key,
+        read=_read_static_credentials,
         answer={"access_key": Text("ID of the access key."), "secret_key": Text("The secret access key.", secret=True)},
         fields={"name": Text("Name of the static role.", of="static-roles")},
         help="Read the current key of a static role.",

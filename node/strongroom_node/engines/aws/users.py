@@ -149,13 +149,13 @@ async def _delete_user(engine: AWSSecretsEngine, user: str, made_at: float) -> N
     except AWSErrorResponse as error:
         if error.code != "DeleteConflict":
             raise
-        await _delete_own_credentials(engine, user)
+        await _delete_self_created_credentials(engine, user)
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
     if not is_deleted and engine.system.now() < made_at + PROPAGATION_SECONDS_MAX:
         raise Unavailable("the new user may not have propagated within AWS yet")
 
 
-async def _delete_own_credentials(engine: AWSSecretsEngine, user: str) -> None:
+async def _delete_self_created_credentials(engine: AWSSecretsEngine, user: str) -> None:
     """Delete credentials that the user created for itself.
 
     The permissions for these calls are optional: without one, DeleteUser reports what remains.

@@ -20,7 +20,7 @@ from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
-from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
 from strongroom_node.engines.database.statements import StatementsField, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
@@ -192,7 +192,9 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         before = CONFIGS.get(tx, name)
         config = update_connection(before, request, may_decode=may_decode)
         warnings = (
-            [_warn_if_moved(before or REMOVED.get(tx, name), config)] if tx.list_page(USERS + name, limit=1) else []
+            [_build_server_change_warning(before or REMOVED.get(tx, name), config)]
+            if tx.list_page(USERS + name, limit=1)
+            else []
         )
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
@@ -211,7 +213,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is stored separately, and is not returned by reads")
     statements = parse_statements(config.root_rotation_statements, database.plugin.dialect)
-    warnings += check_statements("root_rotation_statements", statements)
+    warnings += list_statement_warnings("root_rotation_statements", statements)
     if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if request.get("reassign_to"):
@@ -220,7 +222,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     return build_empty_response(text) if text else None
 
 
-def _warn_if_moved(before: Config | None, config: Config) -> str:
+def _build_server_change_warning(before: Config | None, config: Config) -> str:
     """Return a warning if a connection with existing users now points to a different server, otherwise ""."""
     if before is None:
         return ""
@@ -269,7 +271,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     return None
 
 
-async def _reset(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _reset_connection(engine: DatabaseEngine, request: Request) -> Response | None:
     """Close a connection's session and retry its pending revocations. The next operation reconnects."""
     engine.get_database(CONFIGS.key(request), even_removed=True)
     engine.evict_connection(CONFIGS.key(request))
@@ -277,7 +279,7 @@ async def _reset(engine: DatabaseEngine, request: Request) -> Response | None:
     return None
 
 
-async def _reload(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) -> Response | None:
     """Reset all connections that use a plugin."""
     kind = request.fields["plugin_name"]
     names = [name for name, config in CONFIGS.all(engine.view).items() if config.plugin_name == kind]
@@ -305,9 +307,9 @@ PATHS = (
     ),
     Path(
         "reset/{name}",
-        update=_reset,
+        update=_reset_connection,
         fields={"name": Text("Name of the connection.", of="config")},
         help="Reset a database connection.",
     ),
-    Path("reload/{plugin_name}", update=_reload, help="Reset all connections that use a plugin."),
+    Path("reload/{plugin_name}", update=_reset_plugin_connections, help="Reset all connections that use a plugin."),
 )

@@ -177,7 +177,7 @@ def _find_user_role(engine: DatabaseEngine, user: dict[str, Any]) -> Role | None
 # --- renewals
 
 
-async def _renew(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _resolve_renewal_ttls(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the role's TTL limits for a renewal."""
     role = ROLES.get(engine.view, request.secret_data["role"])
     if role is None:
@@ -218,7 +218,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
             if not (user.get("mark") or _is_owned_by_lease(engine.view, connection, user)):
                 continue
             removal = await _build_removal(engine, database, user)
-            if database.plugin.can_share_session(removal.change) and not _has_moved(database, user):
+            if database.plugin.can_share_session(removal.change) and not _is_on_other_server(database, user):
                 batch.append((user, removal))
             else:
                 await _remove_batch(engine, connection, database, [(user, removal)])
@@ -234,7 +234,7 @@ async def _remove_batch(
             username = user["username"]
             is_unrevoked = engine.view.get(build_user_key(connection, username)) is not None
             if (
-                _has_moved(database, user)
+                _is_on_other_server(database, user)
                 and is_unrevoked
                 and not await ask("list", methodcaller("has_user", username))
             ):
@@ -251,7 +251,7 @@ async def _remove_batch(
     await tx.commit()
 
 
-def _has_moved(database: Database, user: dict[str, Any]) -> bool:
+def _is_on_other_server(database: Database, user: dict[str, Any]) -> bool:
     """Return whether a user was created on another server. Leases from earlier releases do not record the server."""
     return "hosts" in user and set(user["hosts"]).isdisjoint((*database.hosts, *database.config.moved_from))
 
@@ -274,7 +274,7 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     return UserRemoval(change, user.get("mark", ""), user["reassign_to"] or config.reassign_to, config.end_sessions)
 
 
-USER: Final = SecretType("creds", _revoke_user, _renew, _revoke_users, _extend_expiry)
+USER: Final = SecretType("creds", _revoke_user, _resolve_renewal_ttls, _revoke_users, _extend_expiry)
 
 PATHS = (
     Path(

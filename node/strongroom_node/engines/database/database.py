@@ -106,12 +106,12 @@ class Database:
         except StatementRejected:
             raise
         except BaseException:
-            self._drop()  # a change may still be open on the server
+            self._abort_session()  # a change may still be open on the server
             raise
         finally:
             self._used_at = time.monotonic()
             if self._is_closed:
-                self._drop()
+                self._abort_session()
             self._turn.release()
 
     async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
@@ -137,7 +137,7 @@ class Database:
 
     async def _open_session(self, deadline: float) -> DatabaseSession:
         """Open a new session to replace the current one."""
-        self._drop()
+        self._abort_session()
         self._session = await self._run_operation("login", deadline, self.log_in())
         self._server = self._session.server
         self._opened_at = time.monotonic()
@@ -180,7 +180,7 @@ class Database:
         lifetime = self.config.max_connection_lifetime
         return bool(lifetime) and time.monotonic() > self._opened_at + lifetime
 
-    def _drop(self) -> None:
+    def _abort_session(self) -> None:
         if self._session is not None:
             self._session.abort()
             self._session = None
@@ -203,4 +203,4 @@ class Database:
         """Close the session once the change in flight and all queued changes have finished."""
         self._is_closed = True
         if not self._turn.locked():
-            self._drop()
+            self._abort_session()

@@ -32,7 +32,7 @@ def is_schema_wide_grant(statement: str) -> bool:
     return on_all is not None and _TO.search(statement, on_all.end()) is not None
 
 
-def check_statements(field: str, statements: Sequence[Statement]) -> Iterator[str]:
+def list_statement_warnings(field: str, statements: Sequence[Statement]) -> Iterator[str]:
     """Yield warnings about the statements of one field."""
     names = {placeholder.name for statement in statements for placeholder in statement.placeholders}
     if unknown := sorted(names.difference(PLACEHOLDERS))[:UNKNOWN_PLACEHOLDERS_LISTED_MAX]:

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, Role
-from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, check_statements
+from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.statements import (
     MYSQL,
     POSTGRESQL,
@@ -90,7 +90,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         raise BadRequest("Role and Static Role names must be unique")
     engine.require_policy(role.credential_config.get("password_policy", ""))
     config = CONFIGS.get(engine.view, role.db_name)
-    warnings = await engine.system.run_blocking(_check_role, ROLES.key(request), role, config)
+    warnings = await engine.system.run_blocking(_validate_and_list_warnings, ROLES.key(request), role, config)
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
     await ROLES.change(engine, request, _build_role)
@@ -98,14 +98,14 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     return build_empty_response("; ".join(warnings)) if warnings else None
 
 
-def _check_role(name: str, role: Role, config: Config | None) -> list[str]:
+def _validate_and_list_warnings(name: str, role: Role, config: Config | None) -> list[str]:
     """Return warnings about a role. Raises StatementInvalid if its connection's database cannot parse a statement."""
 
     def check_fields(dialect: Dialect) -> list[str]:
         return [
             text
             for field in STATEMENTS
-            for text in check_statements(field, parse_statements(getattr(role, field), dialect))
+            for text in list_statement_warnings(field, parse_statements(getattr(role, field), dialect))
         ]
 
     if config is not None:

@@ -70,7 +70,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
     return build_empty_response(warning) if warning else None
 
 
-async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the root password to an operator, and schedule its rotation within an hour."""
     name = CONFIGS.key(request)
     config = CONFIGS.get(engine.view, name)
@@ -99,7 +99,7 @@ PATHS = (
     ),
     Path(
         "root-creds/{name}",
-        read=_read,
+        read=_read_password_and_schedule_rotation,
         sudo=True,
         where=Where.ACTIVE,
         answer={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},

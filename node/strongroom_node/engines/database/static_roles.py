@@ -19,7 +19,7 @@ from strongroom_node.engines.database.password_rotation import (
     select_period_or_schedule,
 )
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
-from strongroom_node.engines.database.role_warnings import check_statements
+from strongroom_node.engines.database.role_warnings import list_statement_warnings
 from strongroom_node.engines.database.roles import RoleNotAllowed, require_allowed, validate_credential_type
 from strongroom_node.engines.database.statements import StatementsField, parse_statements
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, format_multierror
@@ -103,7 +103,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
         statements = parse_statements(role.rotation_statements, database.plugin.dialect)
-        warnings = list(check_statements("rotation_statements", statements))
+        warnings = list(list_statement_warnings("rotation_statements", statements))
         is_new = before is None or before.db_name != role.db_name
         may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
         skips = request.get("skip_import_rotation", database.config.skip_static_role_import_rotation)
@@ -122,7 +122,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except RotationOutcomeUnknown:
             raise
         except BadRequest as error:
-            await _replace_role(engine, name, before)  # the database rejected the rotation and is unchanged
+            await _put_or_delete_role(engine, name, before)  # the database rejected the rotation and is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username:
         warnings.append(await _warn_if_memberships_differ(database, role))
@@ -150,11 +150,11 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The database user is not changed."""
-    await _replace_role(engine, STATIC.key(request), None)
+    await _put_or_delete_role(engine, STATIC.key(request), None)
     return None
 
 
-async def _replace_role(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
+async def _put_or_delete_role(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
     """Replace a role's record and reschedule its rotation, or delete both if `role` is None."""
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)
@@ -275,7 +275,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the current credentials. During a rotation, wait briefly, because the password is about to change."""
     role = STATIC.find(engine, request)
     deadline = asyncio.get_running_loop().time() + ROTATION_WAIT_SECONDS
-    while role is not None and _is_changing(engine, STATIC.key(request), role):
+    while role is not None and _is_password_being_rotated(engine, STATIC.key(request), role):
         if asyncio.get_running_loop().time() > deadline:
             break
         await asyncio.sleep(POLL_INTERVAL_SECONDS)
@@ -294,7 +294,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     return Response(data={**data, "next_password": role.passwords.next}, warnings=[warning])
 
 
-def _is_changing(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:
+def _is_password_being_rotated(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:
     """Return whether the current password is being replaced now, as opposed to awaiting a retry after a failure."""
     if role.passwords.changed_at and (not role.passwords.next or role.passwords.other is not None):
         return False

@@ -50,7 +50,7 @@ def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
     return noted is not None and not engine.system.has_lease(noted.decode())
 
 
-async def _remove(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Response | None:
     connection, name = request.fields["connection"], request.fields["name"]
     database = engine.get_database(connection, even_removed=True)
     if name in await _find_unleased_users(engine, connection, database):
@@ -74,5 +74,5 @@ PATHS = (
         where=Where.ACTIVE,
         help="List database users that this mount created and that have no lease.",
     ),
-    Path("unleased/{connection}/{name+}", delete=_remove, help="Revoke a user that has no lease."),
+    Path("unleased/{connection}/{name+}", delete=_remove_unleased_user, help="Revoke a user that has no lease."),
 )

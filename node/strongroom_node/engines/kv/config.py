@@ -58,7 +58,7 @@ _COMMANDS: Final = {
 }
 
 
-async def warn_missing_prefix(_engine: KVEngine, request: Request) -> Response | None:
+async def reject_unversioned_path(_engine: KVEngine, request: Request) -> Response | None:
     """Respond with a 404 and a warning that this mount is versioned."""
     command = _COMMANDS.get(request.operation, "get")
     warning = (
@@ -88,12 +88,12 @@ PATHS = (
 FALLBACK_PATHS = (
     Path(
         "{path*}",
-        read=warn_missing_prefix,
-        update=warn_missing_prefix,
-        patch=warn_missing_prefix,
-        delete=warn_missing_prefix,
-        list=warn_missing_prefix,
-        scan=warn_missing_prefix,
+        read=reject_unversioned_path,
+        update=reject_unversioned_path,
+        patch=reject_unversioned_path,
+        delete=reject_unversioned_path,
+        list=reject_unversioned_path,
+        scan=reject_unversioned_path,
         arbitrary=True,
         help="Secrets of a versioned mount are below data/.",
     ),

@@ -101,7 +101,7 @@ def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
     return tx.get_checked(METADATA + path, record.decode_secret)
 
 
-def put_version(
+def add_and_trim_versions(
     tx: Transaction, path: str, config: Config, secret: SecretMetadata | None, body: bytes, now: int, author: Author
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
@@ -124,7 +124,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         config, secret = load_config(tx), load_secret(tx, path)
         check_cas(config, secret, cas)
-        secret = put_version(tx, path, config, secret, body, now, identify_author(request))
+        secret = add_and_trim_versions(tx, path, config, secret, body, now, identify_author(request))
     await tx.commit()
     return Response(data=_describe_latest_version(secret))
 
@@ -142,7 +142,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         before = tx.get(build_data_key(secret, secret.current))
         if before is None:
             raise NotFound
-        secret = put_version(
+        secret = add_and_trim_versions(
             tx, path, config, secret, validate_secret_json(merge_patch(before, change)), now, identify_author(request)
         )
     await tx.commit()
@@ -180,7 +180,7 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
     return Response(data=secret.describe_version(max(numbers), version))
 
 
-async def warn_bare_prefix(_engine: KVEngine, _request: Request) -> Response | None:
+async def reject_bare_prefix(_engine: KVEngine, _request: Request) -> Response | None:
     """Respond with a 404 and a warning that the bare prefix is not a secret."""
     return Response(warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."], missing=True)
 
@@ -188,10 +188,10 @@ async def warn_bare_prefix(_engine: KVEngine, _request: Request) -> Response | N
 PATHS = (
     Path(
         "data",
-        read=warn_bare_prefix,
-        update=warn_bare_prefix,
-        patch=warn_bare_prefix,
-        delete=warn_bare_prefix,
+        read=reject_bare_prefix,
+        update=reject_bare_prefix,
+        patch=reject_bare_prefix,
+        delete=reject_bare_prefix,
         help="The prefix of all secrets' data.",
     ),
     Path(

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import custom_metadata, record
-from strongroom_node.engines.kv.data import load_config, load_secret, warn_bare_prefix
+from strongroom_node.engines.kv.data import load_config, load_secret, reject_bare_prefix
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
     METADATA,
@@ -168,7 +168,7 @@ def _is_deleted(secret: SecretMetadata | None, now: int) -> bool:
     return secret is not None and bool(secret.versions) and secret.versions[-1].is_deleted(now)
 
 
-def _locate_listing(_engine: KVEngine, captures: Mapping[str, str]) -> str:
+def _build_listing_prefix(_engine: KVEngine, captures: Mapping[str, str]) -> str:
     return METADATA + captures.get("path", "")
 
 
@@ -176,13 +176,13 @@ PATHS = (
     Path(
         "metadata",
         fields={**PAGE_FIELDS, "exclude_deleted": _EXCLUDE_DELETED},
-        read=warn_bare_prefix,
-        update=warn_bare_prefix,
-        patch=warn_bare_prefix,
-        delete=warn_bare_prefix,
+        read=reject_bare_prefix,
+        update=reject_bare_prefix,
+        patch=reject_bare_prefix,
+        delete=reject_bare_prefix,
         list=require_upgraded(list_keys),
         scan=require_upgraded(scan_keys),
-        listing=_locate_listing,
+        listing=_build_listing_prefix,
         help="List the secrets of the mount.",
     ),
     Path(
@@ -201,7 +201,7 @@ PATHS = (
         delete=require_upgraded(delete),
         list=require_upgraded(list_keys),
         scan=require_upgraded(scan_keys),
-        listing=_locate_listing,
+        listing=_build_listing_prefix,
         exists=secret_exists,
         record=build_v2_record_key,
         again=require_upgraded(rebuild_response),

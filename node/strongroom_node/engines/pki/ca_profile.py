@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.x509.template import (
     add_basic_constraints,
     add_key_usage,
     build_leaf_template,
-    list_unknown_usages,
+    list_unknown_usage_warnings,
     parse_key_usage,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -90,7 +90,7 @@ def list_ca_warnings(request: Request, role: Role, allowed: ApprovedRequest) -> 
         for text in request.get(field, ())
         if "/" in text or ":" in text
     ]
-    return [*allowed.warnings, *list_unknown_usages(role), *ineffective[:1]]
+    return [*allowed.warnings, *list_unknown_usage_warnings(role), *ineffective[:1]]
 
 
 def choose_path_length(request: Request, issuer_limit: int | None = None, csr: CSR | None = None) -> int | None:
@@ -166,7 +166,7 @@ def add_subject_key_id(extensions: Extensions, text: str) -> None:
         extensions[ExtensionOID.SUBJECT_KEY_IDENTIFIER] = der.encode_extension(x509.SubjectKeyIdentifier(identifier))
 
 
-def keep_existing_subject(
+def reuse_subject_encoding(
     contents: CertificateTemplate, key: bytes, issuers: Iterable[ParsedCertificate], csr: CSR | None = None
 ) -> CertificateTemplate:
     """Reuse the encoding of the CA's existing subject if that has the same attributes.

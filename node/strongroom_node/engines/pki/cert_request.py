@@ -68,7 +68,7 @@ def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
     return engine.system.run_blocking(run_unbatched, steps) if is_large else engine.batch_scheduler.run_steps(steps)
 
 
-def collect_names(
+def parse_certificate_request(
     request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False
 ) -> CertificateRequest:
     """Collect the names and times of a request; `is_verbatim` if the CSR's subject is copied. Raises BadRequest."""

@@ -52,7 +52,7 @@ def check_name(directory: NameDirectory, path: str, name: str, own_id: str = "")
     return name
 
 
-def put_name(tx: Transaction, path: str, entry_id: str, name: str) -> NameDirectory:
+def rename_in_directory(tx: Transaction, path: str, entry_id: str, name: str) -> NameDirectory:
     """Rename a key or an issuer, and return the new directory."""
     return _put_names(tx, path, {entry_id: name})
 
@@ -158,7 +158,7 @@ def add_issuers(
 ) -> dict[str, bool]:
     """Store certificates as issuers and update all chains once. Return for each issuer's id whether it is new.
 
-    `certificates` are keyed by the id that each gets if it is new. `verified` comes from `verify_signatures`.
+    `certificates` are keyed by the id that each gets if it is new. `verified` comes from `precompute_chain_signatures`.
     """
     is_new, key_ids, signing = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
     added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
@@ -212,7 +212,7 @@ def list_crl_sign_warnings(engine: PKIEngine, key_ids: Collection[str]) -> list[
     ]
 
 
-async def verify_signatures(
+async def precompute_chain_signatures(
     engine: PKIEngine, added: Mapping[str, ParsedCertificate], removed: Collection[str] = ()
 ) -> SignatureChecks:
     """Verify in a thread the signatures that `update_chains` will need after issuers are added or removed.

@@ -208,7 +208,9 @@ def _classify_names(
             hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
-                hosts.append(_convert_common_name(role, name, rule_against) if is_common else _convert_host(role, name))
+                hosts.append(
+                    _convert_common_name(role, name, rule_against) if is_common else _convert_to_dns_san(role, name)
+                )
             except IssuanceRejected as refused:
                 refusals.append(refused.refusal)
     common_name = request.common_name
@@ -240,7 +242,7 @@ def _convert_to_ascii(name: str) -> str:
         ) from None
 
 
-def _convert_host(role: Role, name: str) -> str:
+def _convert_to_dns_san(role: Role, name: str) -> str:
     """Return the DNS SAN for an item of `alt_names`. Raises IssuanceRejected."""
     host = _convert_to_ascii(name)
     if is_host(host) or is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames):
@@ -363,7 +365,7 @@ def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], Gl
     return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)
 
 
-def _list_parents(name: ParsedName) -> Iterator[str]:
+def _iter_parent_domains(name: ParsedName) -> Iterator[str]:
     """Yield the domains that a name is a subdomain of, up to the length of a valid host name."""
     if name.wildcard:
         yield name.host
@@ -381,7 +383,7 @@ def _check_allowed_domains(role: Role, name: ParsedName) -> str:
         if role.allow_bare_domains:
             return ""
         reason = f"allow_bare_domains: {name.text} is one of the domains, and the role has allow_bare_domains=false"
-    if parent := next(filter(domains.__contains__, _list_parents(name)), ""):
+    if parent := next(filter(domains.__contains__, _iter_parent_domains(name)), ""):
         if role.allow_subdomains:
             return ""
         reason = reason or f"allow_subdomains: {name.text} is below {parent}, and the role has allow_subdomains=false"

@@ -107,7 +107,7 @@ async def read_public_key_file(engine: SSHEngine, _request: Request) -> Response
     return Response(raw=EncodedResponse(200, require_ca(engine).public.strip().encode() + b"\n", "text/plain"))
 
 
-async def reject_dynamic_keys(_engine: SSHEngine, _request: Request) -> Response | None:
+async def reject_dynamic_key_tidy(_engine: SSHEngine, _request: Request) -> Response | None:
     """Explain that there are no dynamic keys to tidy."""
     raise BadRequest(
         "dynamic SSH keys are not supported, so there are none to tidy; use a role with key_type=ca or otp"
@@ -144,5 +144,5 @@ PATHS = (
         record=CA.locate,
         help="Read the CA's public key.",
     ),
-    Path("tidy/dynamic-keys", delete=reject_dynamic_keys, help="Not supported: dynamic keys are obsolete."),
+    Path("tidy/dynamic-keys", delete=reject_dynamic_key_tidy, help="Not supported: dynamic keys are obsolete."),
 )

@@ -54,7 +54,7 @@ class OTPRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag
 Role = SigningRole | OTPRole
 
 
-def _sync_zero_address_roles(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
+def _remove_from_zero_address_roles(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
     """Remove a name from the zero-address list when an OTP role of that name is created or deleted.
 
     A later role with the same name must not inherit access to every host.
@@ -72,7 +72,7 @@ def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[s
             raise BadRequest(f'Role "{name}" not found, or not of type otp')
 
 
-ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_sync_zero_address_roles)
+ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_remove_from_zero_address_roles)
 ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[str, ...], on_change=_check_otp_roles)
 """Names of the roles that may generate OTPs for any host."""
 

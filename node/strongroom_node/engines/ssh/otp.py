@@ -105,7 +105,7 @@ def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
 SECRET: Final = SecretType("otp", drop=_delete_otp)
 
 
-async def verify_otp(engine: SSHEngine, request: Request) -> Response | None:
+async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Response | None:
     """Verify and consume an OTP, and return the user, host and role for which it was valid."""
     password = str(request.get("otp", ""))
     if password == _ECHO[0]:
@@ -158,7 +158,7 @@ PATHS = (
     Path(
         "verify",
         fields={"otp": Text("The password.", required=True, secret=True)},
-        update=verify_otp,
+        update=verify_and_consume_otp,
         unauthenticated=True,
         help="Verify and consume a one-time password.",
     ),

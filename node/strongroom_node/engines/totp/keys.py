@@ -30,7 +30,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     key = _generate_key(request) if generated else _import_key(request)
     if max(len(key.issuer), len(key.account)) > LABEL_CHARACTERS_MAX:
         raise BadRequest(f"issuer and account_name must have at most {LABEL_CHARACTERS_MAX} characters")
-    answer = await _export_key(engine, key, request) if generated and request.get("exported") else None
+    answer = await _build_url_and_qr_code(engine, key, request) if generated and request.get("exported") else None
 
     def changed(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
@@ -65,7 +65,7 @@ def _generate_key(request: Request) -> StoredTOTPKey:
     return StoredTOTPKey(totp=_build_totp(request, random_bytes(size)), issuer=issuer, account=account)
 
 
-async def _export_key(engine: TOTPEngine, key: StoredTOTPKey, request: Request) -> Response:
+async def _build_url_and_qr_code(engine: TOTPEngine, key: StoredTOTPKey, request: Request) -> Response:
     """Return a new key's otpauth URL and its QR code. The secret is never returned again."""
     url, pixels = key.totp.url(key.issuer, key.account), request.get("qr_size")
     if not pixels:

@@ -97,7 +97,7 @@ def _drop_nulls(item: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in item.items() if value is not None}
 
 
-def check_contexts(contexts: Sequence[str | None]) -> None:
+def reject_partial_contexts(contexts: Sequence[str | None]) -> None:
     """Raise BadRequest if only some of the items have a context, which suggests that one was forgotten."""
     if any(contexts) and not all(contexts):
         raise BadRequest("context should be set either in all the request blocks or in none")

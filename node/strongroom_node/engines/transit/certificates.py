@@ -47,7 +47,7 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
 
 def _select_version(key: TransitKey, request: Request) -> int:
     number = int(request.get("version", key.latest_version))
-    if not record.is_readable(key, number):
+    if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(_NO_VERSION)
     return number
 

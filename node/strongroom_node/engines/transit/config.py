@@ -63,7 +63,7 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id:
             raise BadRequest("key not found")
-        after = record.rotate_key(record.check_usable(before), engine.now())
+        after = record.rotate_key(record.require_not_soft_deleted(before), engine.now())
         put_new_version(tx, name, before, after, stored)
     await tx.commit()
     return Response(data=describe_key(engine, name, after))

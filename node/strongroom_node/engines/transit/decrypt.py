@@ -15,10 +15,10 @@ from strongroom_node.engines.transit.batch import (
     build_batch_response,
     build_batch_response_with_status,
     build_error_result,
-    check_contexts,
     inherit_fields,
     is_batch,
     parse_items,
+    reject_partial_contexts,
     run_batch,
     run_single,
 )
@@ -29,7 +29,7 @@ from strongroom_node.engines.transit.encrypt import (
     NOT_FOUND,
     PADDING_FIELD,
     EncryptionTarget,
-    resolve_target,
+    resolve_encryption_version,
 )
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.record import TransitKey
@@ -78,12 +78,14 @@ def _get_decryption_version(engine: TransitEngine, key: TransitKey, number: int)
     """Return a key version if it is allowed to decrypt. Raises BadRequest."""
     if number > key.latest_version:
         raise BadRequest("invalid ciphertext: version is too new")
-    if not record.is_readable(key, number):
+    if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(TOO_OLD)
     return engine.get_version(key, number)
 
 
-def _resolve_source(find: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem) -> DecryptionSource:
+def _parse_ciphertext_and_find_version(
+    find: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem
+) -> DecryptionSource:
     """Parse a ciphertext and look up its key version with `find`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING)
@@ -120,20 +122,24 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     if not item.ciphertext:
         raise BadRequest(_MISSING)
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
-    job = partial(_decrypt_item, item, _resolve_source(partial(_get_decryption_version, engine, key), key, item))
+    job = partial(
+        _decrypt_item,
+        item,
+        _parse_ciphertext_and_find_version(partial(_get_decryption_version, engine, key), key, item),
+    )
     return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_rsa))
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
-    check_contexts([item.context for item in items])
+    reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
     results, failed = await run_batch(
         engine,
         request,
         items,
-        partial(_resolve_source, cache(partial(_get_decryption_version, engine, key)), key),
+        partial(_parse_ciphertext_and_find_version, cache(partial(_get_decryption_version, engine, key)), key),
         _decrypt_item,
         lambda told: {"plaintext": "", "error": told},
         is_slow=is_slow,
@@ -157,14 +163,16 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
     if not is_batch(request) and not items[0].ciphertext:
         raise BadRequest(_MISSING)
-    check_contexts([item.context for item in items])
+    reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
     is_slow = key.kind.is_rsa
 
     find = cache(partial(_get_decryption_version, engine, key))
 
     def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:
-        return _resolve_source(find, key, item), resolve_target(engine, key, item.key_version)
+        return _parse_ciphertext_and_find_version(find, key, item), resolve_encryption_version(
+            engine, key, item.key_version
+        )
 
     if not is_batch(request):
         job = partial(_rewrap_item, items[0], prepare(items[0]))

@@ -14,10 +14,10 @@ from strongroom_node.engines.transit.batch import (
     Result,
     build_batch_response_with_status,
     build_error_result,
-    check_contexts,
     inherit_fields,
     is_batch,
     parse_items,
+    reject_partial_contexts,
     run_batch,
     run_single,
 )
@@ -68,7 +68,7 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
         return {"ciphertext": encode_json_string(self.prefix, blob), "key_version": self.number}
 
 
-def resolve_target(
+def resolve_encryption_version(
     engine: TransitEngine, key: TransitKey, requested: int, random: Random = random_bytes
 ) -> EncryptionTarget:
     """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
@@ -103,27 +103,27 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.get_key(fields["name"])
     if key is None:
         decode_base64_field(item.plaintext)  # validate first, so that a failed request leaves no new key behind
-        key = await _upsert_key(engine, request, has_context=bool(item.context))
-    target = resolve_target(engine, record.check_usable(key), item.key_version)
+        key = await _create_missing_key(engine, request, has_context=bool(item.context))
+    target = resolve_encryption_version(engine, record.require_not_soft_deleted(key), item.key_version)
     return Response(data=await run_single(engine, request, partial(encrypt_item, item, target), is_slow=False))
 
 
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, EncryptItem), "padding_scheme")
-    check_contexts([item.context for item in items])
+    reject_partial_contexts([item.context for item in items])
     key = engine.get_key(request.fields["name"])
     if key is None:
-        key = await _upsert_key(engine, request, has_context=bool(items[0].context))
+        key = await _create_missing_key(engine, request, has_context=bool(items[0].context))
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
     random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
-    find = cache(partial(resolve_target, engine, record.check_usable(key), random=random))
+    find = cache(partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random))
     results, failed = await run_batch(
         engine, request, items, lambda item: find(item.key_version), encrypt_item, build_error_result, is_slow=False
     )
     return build_batch_response_with_status(request, results, failed)
 
 
-async def _upsert_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:
+async def _create_missing_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:
     """Create the missing key. Raise BadRequest if upsert is not allowed, or NotActive on a standby."""
     if engine.get_config().disable_upsert:
         raise BadRequest(NOT_FOUND)
@@ -160,7 +160,7 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")
     key = engine.require_usable_key(request.fields["name"], NOT_FOUND)
-    target = resolve_target(engine, key, int(request.get("key_version", 0)))
+    target = resolve_encryption_version(engine, key, int(request.get("key_version", 0)))
     data_key = random_bytes(bits // 8)
     data = target.encrypt(data_key, context, associated, request.fields.get("padding_scheme"))
     if form == "plaintext":

@@ -56,7 +56,7 @@ class TransitEngine(Engine):
         key = self.get_key(name)
         if key is None:
             raise BadRequest(missing)
-        return record.check_usable(key)
+        return record.require_not_soft_deleted(key)
 
     def get_version(self, key: TransitKey, number: int) -> KeyVersion:
         """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""

@@ -35,7 +35,7 @@ def select_versions(key: TransitKey, text: str | None) -> list[int]:
     number = int(match[1])
     if number > key.latest_version:
         raise BadRequest("version does not exist or cannot be found")
-    if not record.is_readable(key, number):
+    if not record.may_decrypt_or_verify(key, number):
         raise BadRequest("version for export is below minimum decryption version")
     return [number]
 
@@ -89,7 +89,7 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.get_key(name)
     if key is None:
         return None
-    _check_type(record.check_usable(key), export_type)
+    _check_type(record.require_not_soft_deleted(key), export_type)
     numbers = select_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.read_version_record(key, number) for number in numbers]
     texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.kind.family)

@@ -154,7 +154,7 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
     try:
         document = json.loads(text)
         policy, archive = document["policy"], document["archived_keys"]["keys"]
-        return _read_policy(policy, archive)
+        return _parse_key_and_versions(policy, archive)
     except BadRequest:
         raise
     except _UNREADABLE as error:
@@ -162,7 +162,9 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
-def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
+def _parse_key_and_versions(
+    policy: dict[str, Any], archive: list[dict[str, Any]]
+) -> tuple[str, TransitKey, list[VersionRecord]]:
     kind = KEY_TYPES_BY_NUMBER.get(_require_int(policy["type"]))
     if kind is None:
         raise BadRequest("the backup has an unsupported key type")
@@ -193,7 +195,7 @@ def _read_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
         auto_rotate=record.validate_rotation_period(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
         key_size=len(stored[-1].secret) if kind.family is KeyFamily.HMAC else 0,
-        backed_up=_read_stamp(policy.get("backup_info")),
+        backed_up=_parse_backup_stamp(policy.get("backup_info")),
     )
     minimums = {
         "min_decryption": _require_int(policy.get("min_decryption_version", 1)),
@@ -346,7 +348,7 @@ def _read_time(text: str) -> int:
     return max(0, int(parsed.timestamp()) * MICROSECONDS + (int(digits) if digits.isdecimal() else 0))
 
 
-def _read_stamp(value: object) -> BackupStamp | None:
+def _parse_backup_stamp(value: object) -> BackupStamp | None:
     if not isinstance(value, dict):
         return None
     return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), NUMBER_MAX)))

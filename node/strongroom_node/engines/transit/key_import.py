@@ -156,7 +156,7 @@ async def _add_private_key(
     await tx.commit()
 
 
-async def derive_key(engine: TransitEngine, request: Request) -> Response | None:
+async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response | None:
     """Derive a symmetric key by ECDH between a key of this mount and a peer's public key.
 
     The peer can derive the same key.
@@ -247,7 +247,7 @@ PATHS = (
             "derived_key_type": Text("Type of the key to create.", default=KEY_TYPE_DEFAULT),
             "key_derivation_algorithm": Text("ecdh.", default="ecdh"),
         },
-        update=derive_key,
+        update=derive_ecdh_key,
         help="Derive a symmetric key by ECDH key agreement.",
     ),
 )

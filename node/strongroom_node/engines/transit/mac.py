@@ -74,7 +74,7 @@ def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, t
     number, body = split_versioned(hmac_text, "HMAC")
     if number > key.latest_version:
         raise BadRequest("invalid HMAC: version is too new")
-    if not record.is_readable(key, number):
+    if not record.may_decrypt_or_verify(key, number):
         raise BadRequest("cannot verify HMAC: version is too old (disallowed by policy)")
     return partial(_verify_mac, engine.get_version(key, number), algorithm, text, body)
 

@@ -100,7 +100,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 # --- which version a request may use
 
 
-def check_usable(key: TransitKey) -> TransitKey:
+def require_not_soft_deleted(key: TransitKey) -> TransitKey:
     """Return the key, or raise BadRequest if it is soft-deleted."""
     if key.soft_deleted:
         raise BadRequest("refusing to use soft-deleted key")
@@ -146,7 +146,7 @@ def select_hmac_version(key: TransitKey, requested: int) -> int:
     return requested
 
 
-def is_readable(key: TransitKey, number: int) -> bool:
+def may_decrypt_or_verify(key: TransitKey, number: int) -> bool:
     """Return whether this version may be used to decrypt or verify."""
     return max(key.min_decryption, key.first_version) <= number <= key.latest_version
 

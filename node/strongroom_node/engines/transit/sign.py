@@ -118,7 +118,7 @@ def _prepare_verify(engine: TransitEngine, key: TransitKey, how: SignatureOption
     number, body = split_versioned(item.signature or "", "signature")
     if number > key.latest_version:
         raise BadRequest("invalid signature: version is too new")
-    if not record.is_readable(key, number):
+    if not record.may_decrypt_or_verify(key, number):
         raise BadRequest(TOO_OLD)
     return partial(_verify_item, key, cast("SigningVersion", engine.get_version(key, number)), body, how, item)
 

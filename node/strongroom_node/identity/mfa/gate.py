@@ -133,20 +133,20 @@ class MFAValidator:
     async def _validate_with_service(self, method: MFAMethod, person: LoginUser, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
         username, path = render_username(method, person.identity), f"{records.ATTEMPTS}{method.id}/{person.identity.id}"
-        await self._count_attempts(path, 1)
+        await self._add_failed_attempts(path, 1)
         started = self._outside.now()
         try:
             caller = ServiceUser(username, person.address, passcode)
             await load_validator(method.type)(self._outside, method.settings, caller)
         except WebFailed:
             if self._outside.now() - started < CONFIRM_TIMEOUT_SECONDS:
-                await self._count_attempts(path, -1)  # the call failed early, so the user was not prompted
+                await self._add_failed_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:
             tx.delete(path)
         await tx.commit()
 
-    async def _count_attempts(self, path: str, more: int) -> None:
+    async def _add_failed_attempts(self, path: str, more: int) -> None:
         """Add `more` to the failed attempts. Raise FactorRejected if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:

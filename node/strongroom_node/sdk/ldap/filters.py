@@ -43,7 +43,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
         try:
             tree = parse(template, BUILTINS)
         except TemplateError:
-            return _fill_released_syntax(template, fields)
+            return _fill_legacy_filter(template, fields)
         return Evaluator(tree, BUILTINS, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
     except (TemplateError, KeyError) as error:
         raise FilterInvalid(
@@ -51,7 +51,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
         ) from error
 
 
-def _fill_released_syntax(template: str, fields: Mapping[str, str]) -> str:
+def _fill_legacy_filter(template: str, fields: Mapping[str, str]) -> str:
     """Fill a stored filter that Go rejects but earlier releases accepted: `{{Username}}`, or a stray `{{`."""
     return _ACTION.sub(lambda action: fields[action[1].strip("- \t\r\n").removeprefix(".")], template)
 

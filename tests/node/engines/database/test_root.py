@@ -44,7 +44,7 @@ async def test_a_request_that_waited_for_a_root_rotation_logs_in(owned, monkeypa
 
     async def followed(rotation, passwords):
         await run(rotation, passwords)
-        rotation._database._drop()  # as a lost connection does
+        rotation._database._abort_session()  # as a lost connection does
         async with rotation._database.open_change():
             states.append("begun")
 

@@ -55,10 +55,10 @@ def parse_postgresql_url(url: str) -> ConnectionURL:
     with _guard_parsing(url):
         info = resolve_parameters(parse_parameters(url))
         template = replace_passwords(url, PASSWORD)
-    _reject_options(info.options)
+    _reject_unsupported_options(info.options)
     username, username_format = _split_username(info.user)
     tls, settings = info.sslmode or "prefer", tuple(info.settings.items())
-    address = DatabaseAddress(_limit_hosts(info.hosts), info.dbname, tls, settings, username_format)
+    address = DatabaseAddress(_check_host_count(info.hosts), info.dbname, tls, settings, username_format)
     is_percent_encoded = url.lstrip().startswith(("postgres://", "postgresql://"))
     return ConnectionURL(template, address, username, info.password, info.unsupported, is_percent_encoded)
 
@@ -82,7 +82,7 @@ def parse_mysql_dsn(url: str) -> ConnectionURL:
     if tls is None:
         raise BadRequest("tls must be true, false, skip-verify or preferred; set trusted CAs with tls_ca")
     username, username_format = _split_username(match["user"] or "")
-    address = DatabaseAddress(_limit_hosts(hosts), match["database"], tls, (), username_format)
+    address = DatabaseAddress(_check_host_count(hosts), match["database"], tls, (), username_format)
     return ConnectionURL(template, address, username, password)
 
 
@@ -97,7 +97,7 @@ def _guard_parsing(url: str) -> Iterator[None]:
         raise BadRequest(str(error)) from error
 
 
-def _reject_options(options: Mapping[str, str]) -> None:
+def _reject_unsupported_options(options: Mapping[str, str]) -> None:
     for name, advice in _FILE_OPTIONS.items():
         if name in options and (name, options[name]) != ("sslrootcert", SYSTEM_CAS):
             raise BadRequest(f"{name} would read a file on the node: {advice}")
@@ -110,7 +110,7 @@ def _split_username(user: str) -> tuple[str, str]:
     return (USERNAME, user) if USERNAME in user else (user, USERNAME)
 
 
-def _limit_hosts(hosts: tuple[tuple[str, int], ...]) -> tuple[tuple[str, int], ...]:
+def _check_host_count(hosts: tuple[tuple[str, int], ...]) -> tuple[tuple[str, int], ...]:
     if len(hosts) > HOSTS_MAX:
         raise BadRequest(f"connection_url has more than {HOSTS_MAX} hosts")
     return hosts

@@ -9,7 +9,7 @@ from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 
 
-def may_log_in(engine: IdentityEngine, entity_id: str, client: OIDCClient) -> bool:
+def is_entity_assigned(engine: IdentityEngine, entity_id: str, client: OIDCClient) -> bool:
     """Return whether the entity is active and one of the client's assignments includes it or one of its groups."""
     if not engine.store.is_active(entity_id):
         return False

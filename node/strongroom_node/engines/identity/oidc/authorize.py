@@ -8,7 +8,7 @@ from typing import Final
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import grants
-from strongroom_node.engines.identity.oidc.assignments import may_log_in
+from strongroom_node.engines.identity.oidc.assignments import is_entity_assigned
 from strongroom_node.engines.identity.oidc.clients import find_client_by_id
 from strongroom_node.engines.identity.oidc.errors import OAuthError, build_invalid_request_error
 from strongroom_node.engines.identity.oidc.keyring import get_unix_time
@@ -74,7 +74,7 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
         scopes=tuple(sorted(set(scopes) & set(provider.scopes_supported))),
         redirect_uri=redirect_uri,
         nonce=request.get("nonce", ""),
-        authenticated=_check_auth_time(engine, request),
+        authenticated=_require_recent_login(engine, request),
         code_challenge=challenge,
         code_challenge_method=method,
     )
@@ -111,12 +111,12 @@ def _authorize_entity(engine: IdentityEngine, request: Request, client: OIDCClie
     identity = engine.store.get_template_context(entity_id) if entity_id else None
     if identity is None:
         raise OAuthError("access_denied", "identity entity must be associated with the request")
-    if not may_log_in(engine, identity.id, client):
+    if not is_entity_assigned(engine, identity.id, client):
         raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     return identity.id
 
 
-def _check_auth_time(engine: IdentityEngine, request: Request) -> int:
+def _require_recent_login(engine: IdentityEngine, request: Request) -> int:
     """Enforce `max_age` and return the time of the user's login. Return 0 if the request has no `max_age`."""
     max_age = request.fields.get("max_age")
     if max_age is None or request.auth is None:

@@ -7,7 +7,7 @@ from urllib.parse import unquote_plus
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import grants, keyring, template
-from strongroom_node.engines.identity.oidc.assignments import may_log_in
+from strongroom_node.engines.identity.oidc.assignments import is_entity_assigned
 from strongroom_node.engines.identity.oidc.authorize import CODE
 from strongroom_node.engines.identity.oidc.clients import find_client_by_id
 from strongroom_node.engines.identity.oidc.errors import OAuthError, build_invalid_request_error
@@ -131,7 +131,7 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
     Raises OAuthError if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
     identity = engine.store.get_template_context(grant.entity_id)
-    if identity is None or not may_log_in(engine, grant.entity_id, client):
+    if identity is None or not is_entity_assigned(engine, grant.entity_id, client):
         raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     claims: dict[str, Any] = {}
     for name in grant.scopes:

@@ -37,7 +37,7 @@ def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: 
         if name == DEFAULT:
             raise BadRequest(f'deletion of key "{name}" not allowed')
         for kind, users in find_key_references(tx, name).items():
-            _check_unused("key", name, kind, users)
+            _require_unreferenced("key", name, kind, users)
     elif before is not None and after.verification_ttl < before.verification_ttl:
         for kind, ttls in find_key_references(tx, name).items():
             if any(ttl > after.verification_ttl for ttl in ttls.values()):
@@ -64,7 +64,7 @@ def find_key_references(tx: Transaction, name: str) -> dict[str, dict[str, int]]
     }
 
 
-def _check_unused(kind: str, name: str, users_kind: str, users: Iterable[str]) -> None:
+def _require_unreferenced(kind: str, name: str, users_kind: str, users: Iterable[str]) -> None:
     if users := sorted(users):
         raise BadRequest(
             f'unable to delete {kind} "{name}" because it is currently referenced by these {users_kind}: '
@@ -82,18 +82,18 @@ def _check_role(tx: Transaction, _name: str, _before: Role | None, after: Role |
         raise BadRequest("a role's token ttl cannot be longer than the verification_ttl of the key it references")
 
 
-def _check_scope(tx: Transaction, name: str, _before: Scope | None, after: Scope | None) -> None:
+def _reject_deleting_used_scope(tx: Transaction, name: str, _before: Scope | None, after: Scope | None) -> None:
     if after is None:
         users = (user for user, provider in PROVIDERS.all(tx).items() if name in provider.scopes_supported)
-        _check_unused("scope", name, "providers", users)
+        _require_unreferenced("scope", name, "providers", users)
 
 
-def _check_assignment(tx: Transaction, name: str, _before: Assignment | None, after: Assignment | None) -> None:
+def _check_assignment_change(tx: Transaction, name: str, _before: Assignment | None, after: Assignment | None) -> None:
     if name == ALLOW_ALL:
         raise BadRequest(f'{"deletion" if after is None else "modification"} of assignment "{name}" not allowed')
     if after is None:
         users = (user for user, client in CLIENTS.all(tx).items() if name in client.assignments)
-        _check_unused("assignment", name, "clients", users)
+        _require_unreferenced("assignment", name, "clients", users)
 
 
 def _update_client_index(tx: Transaction, name: str, before: OIDCClient | None, after: OIDCClient | None) -> None:
@@ -130,12 +130,12 @@ RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.o
 CONFIG: Final = Records("config", Config, built_in={"": Config()}, **RECORD_OPTIONS)
 KEYS: Final = Records("key/", NamedKey, on_change=sync_key_change, **RECORD_OPTIONS)
 ROLES: Final = Records("role/", Role, on_change=_check_role, **RECORD_OPTIONS)
-SCOPES: Final = Records("scope/", Scope, on_change=_check_scope, **RECORD_OPTIONS)
+SCOPES: Final = Records("scope/", Scope, on_change=_reject_deleting_used_scope, **RECORD_OPTIONS)
 ASSIGNMENTS: Final = Records(
     "assignment/",
     Assignment,
     built_in={ALLOW_ALL: Assignment(entity_ids=(ANY,), group_ids=(ANY,))},
-    on_change=_check_assignment,
+    on_change=_check_assignment_change,
     **RECORD_OPTIONS,
 )
 CLIENTS: Final = Records("client/", OIDCClient, on_change=_update_client_index, **RECORD_OPTIONS)

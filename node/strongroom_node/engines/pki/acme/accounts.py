@@ -13,7 +13,7 @@ from strongroom_node.engines.pki.acme.records import (
     UNUSED_ACCOUNT_TTL_SECONDS,
     ACMEAccount,
     ExternalAccountBinding,
-    build_owner_key,
+    build_thumbprint_index_key,
     schedule_deletion,
 )
 from strongroom_node.engines.pki.acme.service import (
@@ -22,7 +22,7 @@ from strongroom_node.engines.pki.acme.service import (
     build_json_response,
     check_eab_policy,
     get_directory_path,
-    record_nonce,
+    mark_nonce_used,
 )
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.x509.validity import format_timestamp
@@ -47,7 +47,7 @@ def _describe_account(call: ACMERequest, account: ACMEAccount, name: str) -> dic
 
 async def new_account(call: ACMERequest) -> Response:
     """Create an account for a key, or return the key's existing account."""
-    owner = build_owner_key(call.key.thumbprint(), call.directory)
+    owner = build_thumbprint_index_key(call.key.thumbprint(), call.directory)
     with call.engine.view.transaction() as tx:
         existing_id = tx.get(owner)
         if existing_id is None and call.data.get("onlyReturnExisting") is True:
@@ -57,7 +57,7 @@ async def new_account(call: ACMERequest) -> Response:
         if account is None or account.status != "valid":
             raise ACMEProblem("unauthorized", "the account of this key is deactivated or revoked")
         check_eab_policy(call.config, account)
-        record_nonce(tx, call)
+        mark_nonce_used(tx, call)
         tx.put(owner, name.encode())
     await tx.commit()
     return build_json_response(
@@ -72,7 +72,7 @@ def _create_account(tx: Transaction, call: ACMERequest, name: str) -> ACMEAccoun
         directory=call.directory,
         created=call.engine.now(),
         contact=_parse_contacts(call.data),
-        binding=_consume_binding(tx, call, call.data.get("externalAccountBinding")),
+        binding=_verify_and_consume_eab(tx, call, call.data.get("externalAccountBinding")),
     )
     ACCOUNTS.put(tx, name, None, account)
     if not account.binding:
@@ -96,7 +96,7 @@ def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     return tuple(raw_contacts)
 
 
-def _consume_binding(tx: Transaction, call: ACMERequest, document: Any) -> str:
+def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -> str:
     """Verify and consume a new account's EAB. Return its ID, or "" if none was sent and none is required."""
     if document is None:
         if call.config.eab_policy != "not-required":
@@ -153,12 +153,12 @@ async def roll_over_key(call: ACMERequest) -> Response:
         raise ACMEProblem("malformed", "oldKey is not the account's key")
     thumbprint = key.thumbprint()
     with call.engine.view.transaction() as tx:
-        if tx.get(build_owner_key(thumbprint, call.directory)) is not None:
+        if tx.get(build_thumbprint_index_key(thumbprint, call.directory)) is not None:
             raise ACMEProblem("malformed", "the new key already belongs to an account")
         fields = {field: str(value) for field, value in key.as_dict(private=False).items() if field != "kid"}
         account = _update_account(tx, call, key=fields, thumbprint=thumbprint)
-        tx.delete(build_owner_key(call.account.thumbprint, call.directory))
-        tx.put(build_owner_key(thumbprint, call.directory), call.account_id.encode())
+        tx.delete(build_thumbprint_index_key(call.account.thumbprint, call.directory))
+        tx.put(build_thumbprint_index_key(thumbprint, call.directory), call.account_id.encode())
     await tx.commit()
     return build_json_response(call, _describe_account(call, account, ""))
 

@@ -44,7 +44,7 @@ def _describe_challenge(call: ACMERequest, name: str, authorization: Authorizati
     return document
 
 
-async def read_authorization(call: ACMERequest) -> Response:
+async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
     name, authorization = _load_authorization(call)
     if call.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:

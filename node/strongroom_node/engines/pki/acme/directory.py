@@ -177,7 +177,7 @@ def _build_paths() -> Iterator[Path]:
         "order/{order_id}": orders.read_order,
         "order/{order_id}/finalize": orders.finalize_order,
         "order/{order_id}/cert": orders.read_certificate,
-        "authorization/{auth_id}": authorizations.read_authorization,
+        "authorization/{auth_id}": authorizations.read_or_deactivate_authorization,
         "challenge/{auth_id}/{challenge_type}": authorizations.handle_challenge,
         "account/{kid}": accounts.read_or_update_account,
         "key-change": accounts.roll_over_key,

@@ -45,7 +45,7 @@ async def read_account(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-async def write_account(engine: PKIEngine, request: Request) -> Response | None:
+async def set_account_status(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke an account, or make it valid again. Its certificates are not affected."""
     key_id, status = request.fields["keyid"], request.get("status", "")
     if status not in _STATUSES:
@@ -102,7 +102,7 @@ PATHS = (
             "status": Text("valid or revoked.", required=True, choices=_STATUSES),
         },
         read=read_account,
-        update=write_account,
+        update=set_account_status,
         help="Read or revoke an ACME account.",
     ),
 )

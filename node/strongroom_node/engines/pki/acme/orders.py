@@ -225,7 +225,7 @@ async def finalize_order(call: ACMERequest) -> Response:
     validity = ValidityRequest(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
     await _evaluate_order(call, order.identifiers, validity, CertificateRequest())
-    csr = await _read_csr(call, order)
+    csr = await _parse_order_csr(call, order)
     cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.kind)
     allowed = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
@@ -253,7 +253,7 @@ async def finalize_order(call: ACMERequest) -> Response:
     return build_json_response(call, _describe_order(call, name, done), location=f"{call.base}/order/{name}")
 
 
-async def _read_csr(call: ACMERequest, order: Order) -> CSR:
+async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
     """Parse the CSR, which must contain exactly the order's identifiers. Raises ACMEProblem."""
     try:
         text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))

@@ -136,7 +136,7 @@ def untrack_open_order(tx: Transaction, order: str, expires: int) -> None:
     cancel_deletion(tx, f"open/{order}", expires)
 
 
-def build_owner_key(thumbprint: str, directory: str) -> str:
+def build_thumbprint_index_key(thumbprint: str, directory: str) -> str:
     """Return the index key that maps a key thumbprint at a directory to its account."""
     return f"{OWNERS}{thumbprint}/{directory.replace('/', ':')}"
 
@@ -165,7 +165,7 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
         if not account.until:
             ACCOUNTS.put(tx, name, account, msgspec.structs.replace(account, until=now + life))
         elif account.until + buffer < now:
-            tx.delete(build_owner_key(account.thumbprint, account.directory))
+            tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
             ACCOUNTS.put(tx, name, account, None)
             removed += 1
     return names, removed
@@ -180,7 +180,7 @@ async def delete_due_records(engine: PKIEngine) -> None:
             for key in keys:
                 path = PREFIX + key.partition("/")[2]
                 if path.startswith(ACCOUNTS.folder) and (account := ACCOUNTS.get(tx, path[len(ACCOUNTS.folder) :])):
-                    tx.delete(build_owner_key(account.thumbprint, account.directory))
+                    tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
                 tx.delete(DUE + key)
                 tx.delete(path)
         await tx.commit()

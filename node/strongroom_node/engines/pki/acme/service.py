@@ -191,7 +191,7 @@ def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str
     return issued
 
 
-def record_nonce(tx: Transaction, call: ACMERequest) -> None:
+def mark_nonce_used(tx: Transaction, call: ACMERequest) -> None:
     """Mark a request's nonce as used. Raises ACMEProblem if a concurrent request has used it."""
     issued = _check_nonce(call.engine, tx, call.nonce)
     tx.put(f"acme/nonce/{call.nonce}", b"")
@@ -201,5 +201,5 @@ def record_nonce(tx: Transaction, call: ACMERequest) -> None:
 async def commit_nonce(call: ACMERequest) -> None:
     """Mark a request's nonce as used, in a transaction of its own. Raises ACMEProblem."""
     with call.engine.view.transaction() as tx:
-        record_nonce(tx, call)
+        mark_nonce_used(tx, call)
     await tx.commit()

@@ -135,7 +135,7 @@ async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | Non
     return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
 
 
-def _list_issuer_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
+def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
     """Return the records that a watch of a CA depends on. Any issuer can become the default or join a chain."""
     return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.get_issuer_directory().names))
 
@@ -158,7 +158,7 @@ def _build_paths() -> Iterable[Path]:
         ("issuer/{issuer_ref}/der", read_issuer_der, issuer, "Fetch an issuer's certificate in DER."),
         ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer, "Fetch an issuer's certificate in PEM."),
     ):
-        record = None if fields is serial else _list_issuer_keys
+        record = None if fields is serial else _list_watched_storage_keys
         yield Path(
             pattern,
             fields=fields,

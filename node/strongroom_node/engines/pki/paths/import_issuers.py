@@ -5,7 +5,12 @@ from typing import Final
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
 from strongroom_node.engines.pki.engine import PKIEngine, load_issuer
-from strongroom_node.engines.pki.issuer_store import add_issuers, add_keys, list_crl_sign_warnings, verify_signatures
+from strongroom_node.engines.pki.issuer_store import (
+    add_issuers,
+    add_keys,
+    list_crl_sign_warnings,
+    precompute_chain_signatures,
+)
 from strongroom_node.engines.pki.paths.urls import MISSING
 from strongroom_node.engines.pki.pem_input import (
     CERTIFICATE_LABELS,
@@ -96,7 +101,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     if privates and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
     added = {random_uuid(): certificate for certificate in certificates}
-    verified = await verify_signatures(engine, added)
+    verified = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:
         keys = add_keys(tx, privates)
         issuers = add_issuers(tx, added, verified)

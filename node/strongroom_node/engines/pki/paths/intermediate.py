@@ -11,10 +11,10 @@ from strongroom_node.engines.pki.ca_profile import (
     add_subject_key_id,
     build_ca_role,
     build_ca_template,
-    keep_existing_subject,
     list_ca_warnings,
+    reuse_subject_encoding,
 )
-from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, load_csr
+from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, load_csr, parse_certificate_request
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import build_certificate_data, check_format, format_certificates
@@ -65,7 +65,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         build_ca_template, request, role, allowed, by.addresses, issuer.path_length, verbatim
     )
     if verbatim is None:
-        contents = keep_existing_subject(contents, csr.key, list_issuer_certificates(engine), csr)
+        contents = reuse_subject_encoding(contents, csr.key, list_issuer_certificates(engine), csr)
     add_subject_key_id(contents.extensions, request.get("skid", ""))
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
@@ -99,7 +99,7 @@ async def _check_intermediate(
     """Check the names and the validity period of an intermediate. Raises BadRequest."""
     is_verbatim = bool(request.get("use_csr_values", False))
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
-    cert_request = collect_names(request, role, csr, is_verbatim=is_verbatim)
+    cert_request = parse_certificate_request(request, role, csr, is_verbatim=is_verbatim)
     cert_request = msgspec.structs.replace(
         cert_request, user_ids=tuple(request.get("user_ids", ()))
     )  # as Vault: never the CSR's

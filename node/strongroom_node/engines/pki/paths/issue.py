@@ -8,7 +8,13 @@ from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.batch import Steps
-from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, collect_names, expand_role_templates, load_csr
+from strongroom_node.engines.pki.cert_request import (
+    CSR_FIELD,
+    FIELDS,
+    expand_role_templates,
+    load_csr,
+    parse_certificate_request,
+)
 from strongroom_node.engines.pki.engine import ROLES, LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import (
@@ -31,7 +37,7 @@ from strongroom_node.engines.pki.role_policy import ApprovedRequest, KeySpec, is
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
-from strongroom_node.engines.pki.x509.template import list_unknown_usages
+from strongroom_node.engines.pki.x509.template import list_unknown_usage_warnings
 from strongroom_node.engines.pki.x509.validity import RuleViolation, format_timestamp
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
@@ -93,7 +99,7 @@ async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     csr = await load_csr(engine, request.get("csr", ""))
     response = await _issue_certificate(engine, request, role, csr, is_verbatim=True)
     _warn_of_overridden_fields(request, role, response)
-    response.warnings += list_unknown_usages(role)
+    response.warnings += list_unknown_usage_warnings(role)
     if not request.get("dry_run", False):
         response.warnings += _list_omitted_extensions(csr)
     return response
@@ -169,7 +175,7 @@ async def _issue_certificate(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
     cert_request, limits = (
-        collect_names(request, role, csr, is_verbatim=is_verbatim),
+        parse_certificate_request(request, role, csr, is_verbatim=is_verbatim),
         engine.get_validity_limits(by.issuer),
     )
     decision = await evaluate_role(
@@ -294,7 +300,7 @@ _ROLE_IN_BODY: Final[dict[str, Field]] = {"role": Text("A role, if the caller ma
 _ISSUER: Final[dict[str, Field]] = {"issuer_ref": Text("The issuer that signs: `default`, its ID or its name.")}
 
 
-def _is_write(engine: PKIEngine, names: Mapping[str, str]) -> bool:
+def _stores_certificate_or_lease(engine: PKIEngine, names: Mapping[str, str]) -> bool:
     """Return whether issuing with the URL's role writes a certificate or a lease to the store."""
     name = names.get("role", "")
     role = ROLES.get(engine.view, name) if name else Role()
@@ -309,7 +315,7 @@ def _build_paths() -> Iterator[Path]:
             fields={**_ISSUE, **more},
             update=issue,
             where=Where.ANY,
-            writes=_is_write,
+            writes=_stores_certificate_or_lease,
             answer=responses.ISSUED,
             help="Generate a private key and issue a certificate.",
         )
@@ -318,7 +324,7 @@ def _build_paths() -> Iterator[Path]:
             fields={**_SIGN, **more},
             update=sign_csr,
             where=Where.ANY,
-            writes=_is_write,
+            writes=_stores_certificate_or_lease,
             answer=responses.SIGNED,
             help="Sign a CSR.",
         )
@@ -328,7 +334,7 @@ def _build_paths() -> Iterator[Path]:
                 fields={**_VERBATIM, **role, **more},
                 update=sign_verbatim,
                 where=Where.ANY,
-                writes=_is_write,
+                writes=_stores_certificate_or_lease,
                 answer=responses.SIGNED,
                 help="Sign a CSR verbatim.",
             )

@@ -24,11 +24,11 @@ from strongroom_node.engines.pki.issuer_store import (
     NO_CRL_SIGN,
     has_crl_sign,
     list_permitted_usages,
+    precompute_chain_signatures,
     put_issuer,
-    put_name,
     remove_from_directory,
+    rename_in_directory,
     update_chains,
-    verify_signatures,
 )
 from strongroom_node.engines.pki.paths.urls import FIELDS as ADDRESS_FIELDS
 from strongroom_node.engines.pki.paths.urls import URL_LIST_NAMES, update_urls
@@ -96,7 +96,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
                 "`usage` without issuing-certificates."
             )
         if request.has("issuer_name") or not is_patch:
-            put_name(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
+            rename_in_directory(tx, ISSUER_DIRECTORY, name, request.get("issuer_name", ""))
         put_issuer(tx, name, after)
     await tx.commit()
     response = Response(data=describe_issuer(engine, name))
@@ -167,7 +167,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
     name = engine.get_issuer_directory().find(reference)
     if name is None:
         return None
-    verified = await verify_signatures(engine, {}, [name])
+    verified = await precompute_chain_signatures(engine, {}, [name])
     with engine.view.transaction() as tx:
         name = find_issuer(load_directory(tx, ISSUER_DIRECTORY), reference)
         was_default = remove_issuer(tx, name)

@@ -21,8 +21,8 @@ from strongroom_node.engines.pki.issuer_store import (
     check_name,
     list_crl_sign_warnings,
     put_issuer,
-    put_name,
     remove_from_directory,
+    rename_in_directory,
 )
 from strongroom_node.engines.pki.pem_input import require_pem_field, select_block
 from strongroom_node.engines.pki.role_policy import KeySpec
@@ -116,7 +116,7 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
     name, key = resolve_key(engine, request.fields["key_ref"])
     with engine.view.transaction() as tx:
         if request.has("key_name"):
-            put_name(tx, KEY_DIRECTORY, name, request.fields["key_name"])
+            rename_in_directory(tx, KEY_DIRECTORY, name, request.fields["key_name"])
     await tx.commit()
     return Response(data=_describe_key(engine, name, key))
 

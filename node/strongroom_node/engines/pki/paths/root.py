@@ -11,10 +11,10 @@ from strongroom_node.engines.pki.ca_profile import (
     build_ca_role,
     build_ca_template,
     build_csr_template,
-    keep_existing_subject,
     list_ca_warnings,
+    reuse_subject_encoding,
 )
-from strongroom_node.engines.pki.cert_request import FIELDS, collect_names
+from strongroom_node.engines.pki.cert_request import FIELDS, parse_certificate_request
 from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, KEY_DIRECTORY, PKIEngine, load_directory
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
@@ -49,7 +49,7 @@ def _get_key_source(request: Request) -> str:
     return "existing" if request.relative == _CROSS_SIGN else str(request.fields["exported"])
 
 
-async def _select_key(engine: PKIEngine, request: Request) -> PrivateKey:
+async def _generate_or_load_key(engine: PKIEngine, request: Request) -> PrivateKey:
     """Generate the key of a new CA, or return an existing one. Raises BadRequest."""
     exported = _get_key_source(request)
     if exported not in _KINDS:
@@ -68,7 +68,7 @@ async def _select_key(engine: PKIEngine, request: Request) -> PrivateKey:
 
 async def _check_names(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
     decision = await evaluate_role(
-        engine, role, collect_names(request, role), "", engine.get_validity_limits(), engine.now()
+        engine, role, parse_certificate_request(request, role), "", engine.get_validity_limits(), engine.now()
     )
     if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
@@ -105,9 +105,9 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
     allowed, addresses = await _check_names(engine, request, role), _resolve_root_urls(engine)
     contents, _ = await engine.system.run_blocking(build_ca_template, request, role, allowed, addresses)
-    private = await _select_key(engine, request)
+    private = await _generate_or_load_key(engine, request)
     options, key_der = _parse_signing_options(request, private), keypair.encode_public_der(private.public_key())
-    contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
+    contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
     signing = _create_signer(contents, private).sign_certificate(
         contents, generate_serial(engine.now()), key_der, options
     )
@@ -121,7 +121,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     await tx.commit()
     await publish_missing_crls(engine)
     data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), form)
-    _add_exported(data, request, private, form)
+    _add_private_key_if_exported(data, request, private, form)
     data |= {"issuer_id": issuer, "issuer_name": name, "key_id": key, "key_name": key_name}
     response = Response(data=data, warnings=[*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)])
     _add_root_warnings(response, contents, addresses)
@@ -135,7 +135,9 @@ def _choose_issuer_name(engine: PKIEngine, request: Request) -> str:
     return "next" if is_rotation and not name and engine.get_issuer_directory().find("next") is None else name
 
 
-def _add_exported(data: dict[str, Any], request: Request, private: keypair.PrivateKey, form: str) -> None:
+def _add_private_key_if_exported(
+    data: dict[str, Any], request: Request, private: keypair.PrivateKey, form: str
+) -> None:
     """Add the new private key to a response if the path exports it."""
     if _get_key_source(request) == "exported":
         block = keypair.encode_key_block(private, request.get("private_key_format"))
@@ -171,9 +173,9 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     form, role = check_format(request.get("format")), build_ca_role(request)
     allowed = await _check_names(engine, request, role)
     contents = await engine.system.run_blocking(build_csr_template, request, role, allowed)
-    private = await _select_key(engine, request)
+    private = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(private.public_key())
-    contents = keep_existing_subject(contents, key_der, list_issuer_certificates(engine))
+    contents = reuse_subject_encoding(contents, key_der, list_issuer_certificates(engine))
     csr = await engine.run(
         private,
         _create_signer(contents, private).sign_csr,
@@ -185,7 +187,7 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     await tx.commit()
     text = encode_pem("CERTIFICATE REQUEST", csr)
     data: dict[str, Any] = {"certificate": text}
-    _add_exported(data, request, private, form)
+    _add_private_key_if_exported(data, request, private, form)
     csr_text = data.pop("certificate")
     response = Response(data={"csr": strip_pem_armor(text) if form == "der" else csr_text, "key_id": key, **data})
     response.warnings += [*list_ca_warnings(request, role, allowed), *_list_key_warnings(request)]

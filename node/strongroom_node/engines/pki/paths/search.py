@@ -115,7 +115,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
                 last = ""
                 break  # the remaining certificates expire even later
             continue
-        if request.get("unreplaced", False) and _is_replaced(engine, certificate, not_after, latest):
+        if request.get("unreplaced", False) and _has_newer_certificate(engine, certificate, not_after, latest):
             continue
         results[format_serial(int(serial, 16))] = _describe_certificate(engine, serial, stored, certificate)
     else:
@@ -151,7 +151,7 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
         after = keys[-1]
 
 
-def _is_replaced(
+def _has_newer_certificate(
     engine: PKIEngine, certificate: ParsedCertificate, not_after: int, latest: dict[str, list[str]]
 ) -> bool:
     """Return whether an unrevoked certificate that expires later covers all names of this one.

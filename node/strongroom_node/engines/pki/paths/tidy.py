@@ -17,7 +17,7 @@ from strongroom_node.engines.pki.crl_publisher import REVOKED
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, load_directory, load_issuer
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, delete_certificate
-from strongroom_node.engines.pki.issuer_store import update_chains, verify_signatures
+from strongroom_node.engines.pki.issuer_store import precompute_chain_signatures, update_chains
 from strongroom_node.engines.pki.paths.issuers import remove_issuer
 from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.durations import DurationInvalid, format_duration, parse_duration
@@ -137,7 +137,7 @@ async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
     until = clock() + seconds
     while load_tidy_status(engine).state == _RUNNING and clock() < until:
         expired = _find_expired_issuers(engine.view, load_tidy_status(engine).options, engine.now())
-        verified = await verify_signatures(engine, {}, expired) if expired else {}
+        verified = await precompute_chain_signatures(engine, {}, expired) if expired else {}
         with engine.view.transaction() as tx:
             before = STATUS.get(tx)
             if before is None or before.state != _RUNNING:
@@ -159,7 +159,7 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verifie
     for key in keys:
         expiry_hex, _, serial = key.partition("/")
         not_after, is_revoked = int(expiry_hex, 16), tx.get(REVOKED + serial) is not None
-        if _is_due(options, not_after, now, is_revoked=is_revoked):
+        if _may_delete_certificate(options, not_after, now, is_revoked=is_revoked):
             delete_certificate(tx, not_after, serial)
             if is_revoked:
                 tx.delete(REVOKED + serial)
@@ -190,7 +190,7 @@ def _tidy_page(tx: Transaction, status: TidyStatus, now: int, life: int, verifie
     return msgspec.structs.replace(status, state="Finished", finished=now)
 
 
-def _is_due(options: TidyOptions, not_after: int, now: int, *, is_revoked: bool) -> bool:
+def _may_delete_certificate(options: TidyOptions, not_after: int, now: int, *, is_revoked: bool) -> bool:
     """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
     if not is_revoked:
         return options.tidy_cert_store and not_after < now - options.safety_buffer

@@ -93,7 +93,7 @@ class CertificateTemplate(msgspec.Struct, frozen=True):
 
 def _encode_subject(role: Role, allowed: ApprovedRequest) -> bytes:
     """Encode the subject. Raises BadRequest."""
-    rdns = _encode_role(role)[0]
+    rdns = _encode_role_rdns_and_extensions(role)[0]
     if allowed.common_name:
         rdns += encode_rdn(NameOID.COMMON_NAME, (allowed.common_name,))
     if allowed.serial_number:
@@ -125,7 +125,7 @@ def parse_key_usage(names: Iterable[str]) -> set[str]:
     return {usage for name in names if (usage := _USAGES.get(name.strip().lower())) is not None}
 
 
-def list_unknown_usages(role: Role) -> list[str]:
+def list_unknown_usage_warnings(role: Role) -> list[str]:
     """Return a warning for each key usage of a role that has no effect."""
     return [
         f'unknown {field} "{name[:64]}" was ignored'
@@ -182,7 +182,7 @@ def _build_distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoi
 
 
 @lru_cache(maxsize=ENCODED_MAX)
-def _encode_role(role: Role) -> tuple[bytes, Extensions]:
+def _encode_role_rdns_and_extensions(role: Role) -> tuple[bytes, Extensions]:
     """Encode the RDNs and the extensions that all certificates of a role share. Raises BadRequest."""
     if any(country and not (len(country) == 2 and country.isascii()) for country in role.country):
         raise BadRequest("the subject cannot be encoded: country must contain two-letter codes, such as DE")
@@ -202,7 +202,7 @@ def build_leaf_template(
     role: Role, allowed: ApprovedRequest, addresses: CertificateURLs, csr: CSR | None = None
 ) -> CertificateTemplate:
     """Build the contents of a leaf certificate. The subject and extensions of `csr` are copied. Raises BadRequest."""
-    names, extensions = _encode_alternative_names(allowed), _encode_role(role)[1].copy()
+    names, extensions = _encode_alternative_names(allowed), _encode_role_rdns_and_extensions(role)[1].copy()
     subject = _encode_subject(role, allowed) if csr is None else csr.subject.encoded
     if names:
         oid, is_critical = ExtensionOID.SUBJECT_ALTERNATIVE_NAME, subject == EMPTY_NAME.encoded
