@@ -142,7 +142,7 @@ def test_a_folder_that_another_user_may_have_made_is_refused(tmp_path):
     open_to_all.chmod(0o777)
     link.symlink_to(own)
     for folder in (open_to_all, link):
-        with pytest.raises(ConfigInvalid, match="set a directory with `path`"):
+        with pytest.raises(ConfigInvalid, match="set `path` to a private directory"):
             create_private_directory(folder)
 
 

@@ -84,7 +84,7 @@ async def test_the_password_of_a_role_without_a_connection_stays(node, ask, user
                 await node.core.parts.expiration.revoke_all_due()
     assert ask("SELECT 1", *first) == [(1,)]
     warned = [(line["role"], line["error"]) for line in said if line["log_level"] == "warning"]
-    assert warned == [("app", "RoleNotAllowed"), ("app", "NotConfigured")]
+    assert warned == [("app", "RoleNotAllowed"), ("app", "ConnectionNotConfigured")]
     await connect(node, postgres.address, allowed_roles="app")
     node.time += 3601
     await node.core.parts.expiration.revoke_all_due()

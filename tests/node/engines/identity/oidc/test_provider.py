@@ -191,7 +191,7 @@ async def test_scopes_that_make_the_same_claim(shop):
     assert (await shop.tokens(await shop.code(scope="openid s")))[0] == 200
     status, refused = await shop.tokens(await shop.code(scope="openid s t"))
     assert (status, refused["error"]) == (400, "invalid_request")
-    assert 'makes the claim "a"' in refused["error_description"]
+    assert 'sets the claim "a"' in refused["error_description"]
 
 
 async def test_what_is_referred_to_stays(shop):
