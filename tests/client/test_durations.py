@@ -54,6 +54,7 @@ def test_humanize(seconds: int, text: str) -> None:
     assert humanize(seconds * SECOND) == text
 
 
+@pytest.mark.integration
 @given(st.integers(min_value=-(10**17), max_value=10**17))
 def test_what_is_formatted_can_be_parsed(nanoseconds: int) -> None:
     assert parse_duration(format_duration(nanoseconds)) == nanoseconds

@@ -15,6 +15,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.integration
 @given(VALUES)
 def test_it_writes_what_the_standard_library_writes(value: object) -> None:
     assert write_json(value) == json.dumps(value, ensure_ascii=False, separators=(",", ":"))
@@ -47,6 +48,7 @@ def test_a_query_is_refused_as_a_body_is() -> None:
         encode_query({"a": "\udcff"})
 
 
+@pytest.mark.integration
 def test_a_body_nested_too_deeply_is_refused() -> None:
     value: object = "x"
     for _ in range(100_000):

@@ -18,6 +18,7 @@ def grant(ttl: int) -> bytes:
     return respond(body={"lease_id": "db/1", "lease_duration": ttl, "renewable": True})
 
 
+@pytest.mark.integration
 @given(st.integers(1, 10**9), st.booleans(), st.floats(0, 1, exclude_max=True), st.floats(0, 1))
 def test_something_is_due_before_every_expiry(ttl, is_renewable, random, threshold):
     lifetime = Lifetime(5, ttl, is_renewable)

@@ -110,6 +110,7 @@ PEERS = st.lists(
 )
 
 
+@pytest.mark.integration
 @given(PEERS, st.integers(0, 6))
 def test_whatever_is_removed_leaves_a_healthy_majority(others: list[PeerStatus], min_quorum: int) -> None:
     config = AutopilotConfig(

@@ -8,6 +8,8 @@ from hypothesis import strategies as st
 from strongroom_cluster.command import COMMAND_BYTES_MAX, decode_write, encode_write
 from strongroom_cluster.errors import CommandInvalid
 
+pytestmark = pytest.mark.integration
+
 KEYS = st.binary(min_size=1, max_size=8).filter(lambda key: key[0] != 0)
 OPERATIONS = st.lists(st.tuples(KEYS, st.none() | st.binary(min_size=1, max_size=20)), max_size=8)
 

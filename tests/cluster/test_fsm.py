@@ -26,6 +26,7 @@ def content(backend: Backend) -> dict[bytes, bytes | None]:
     return found
 
 
+@pytest.mark.integration
 @settings(max_examples=40)
 @given(COMMANDS, st.integers(0, 8))
 def test_one_log_gives_one_store(commands: list[list[tuple[bytes, bytes | None]]], restart_at: int) -> None:

@@ -115,6 +115,7 @@ def test_another_node_or_a_restarted_one_does_not_take_it(challenger: JoinChalle
         restarted.verify_proof(challenge, proof, NEW, 101.0)
 
 
+@pytest.mark.integration
 @given(st.integers(0, 10_000), st.integers(1, 255))
 @settings(max_examples=60)
 def test_a_changed_challenge_is_refused_by_both(at: int, change: int) -> None:

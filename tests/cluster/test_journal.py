@@ -47,6 +47,7 @@ def used(path: Path) -> int:
     return len(path.read_bytes().rstrip(b"\x00"))
 
 
+@pytest.mark.integration
 @settings(max_examples=30)
 @given(st.lists(st.binary(min_size=1, max_size=3000), max_size=12), st.booleans(), st.integers(0, 12))
 def test_round_trip(tmp_path_factory: pytest.TempPathFactory, data: list[bytes], synced_each: bool, after: int) -> None:
@@ -58,6 +59,7 @@ def test_round_trip(tmp_path_factory: pytest.TempPathFactory, data: list[bytes],
     assert read(folder) == [*data, b"more"]
 
 
+@pytest.mark.integration
 def test_every_truncation_leaves_what_is_whole(tmp_path: Path) -> None:
     write(tmp_path, DATA).close()
     path = segments(tmp_path)[0]
@@ -98,6 +100,7 @@ def flips(path: Path, start: int, stop: int, change: Callable[[int], int]) -> li
     return wrong
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("mask", [0x01, 0x80, 0xFF])
 def test_every_flipped_byte_is_refused_or_harmless(tmp_path: Path, mask: int) -> None:
     """In the last record too: nothing that was acknowledged is taken for an interrupted write."""
@@ -253,6 +256,7 @@ def test_one_sync_for_what_waits(tmp_path: Path) -> None:
     journal.close()
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=400), st.integers(0, 10))
 def test_searching_any_bytes_ends(junk: bytes, index: int) -> None:
     state, _ = record.classify_record(junk, 0)

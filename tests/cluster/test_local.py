@@ -43,6 +43,7 @@ def made(journal: MemoryJournal | FileJournal) -> tuple[LocalLog, list[BaseExcep
     return LocalLog(journal, StateMachine(InmemBackend()), failures.append), failures
 
 
+@pytest.mark.integration
 async def test_proposals_are_applied_in_order(tmp_path: Path) -> None:
     log, _ = made(FileJournal(tmp_path))
     port: OrderedLog = log
@@ -211,6 +212,7 @@ async def test_what_a_torn_write_took_back_is_not_acknowledged(tmp_path: Path, m
     assert [entry.index for entry in FileJournal(tmp_path, segment_bytes=4096).replay(0)] == [1, 2]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_threaded", [False, True])
 async def test_a_disk_that_gets_full_while_it_writes_refuses_and_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_threaded: bool

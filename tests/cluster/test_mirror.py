@@ -11,6 +11,8 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.mirror import MirrorStore
 from strongroom_storage.errors import NotActive
 
+pytestmark = pytest.mark.integration
+
 ROOT = bytes(range(32))
 
 # Applies the commands of its lines, one by one, and says so. Only a process of its own may have the same file open.

@@ -14,6 +14,8 @@ from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.store import LocalStore, open_store
 from strongroom_storage.errors import CommitUnknown, LogFailed, LogFull, StoreCorrupt, StoreLocked
 
+pytestmark = pytest.mark.integration
+
 ROOT = bytes(range(32))
 
 

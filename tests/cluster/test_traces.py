@@ -1,5 +1,6 @@
 """What the log shows of requests that another node carried out: all of it, or nothing yet."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ TRANSACTIONS = st.lists(st.tuples(st.sampled_from((*REQUESTS, "of a client")), s
 LEADS = st.lists(st.tuples(st.integers(1, 3), st.lists(TRANSACTIONS, max_size=4)), min_size=2, max_size=4)
 
 
+@pytest.mark.integration
 @given(LEADS, st.integers(0, 3))
 def test_nothing_is_said_before_all_is_there(leads, lead) -> None:
     """Several leads write for several requests, many transactions in one command; then the log says what it holds."""

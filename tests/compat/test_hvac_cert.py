@@ -36,6 +36,7 @@ def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
     return f"{path}.pem", f"{path}.key"
 
 
+@pytest.mark.integration
 @pytest.mark.timeout(120)
 def test_login_and_renewal_with_a_certificate(tmp_path: Path) -> None:
     authority = trustme.CA()

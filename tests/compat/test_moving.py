@@ -31,6 +31,7 @@ def newest(server: hvac.Client, path: str) -> dict:
     return server.secrets.kv.v2.read_secret_version(path, raise_on_deleted_version=True)["data"]
 
 
+@pytest.mark.integration
 def test_policies_and_secrets_come_over(tmp_path: Path) -> None:
     found = re.search(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
     assert found is not None

@@ -100,6 +100,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
     client.adapter.close()
 
 
+@pytest.mark.integration
 @pytest.mark.timeout(620)
 def test_fixed_inputs(target: Server, tmp_path: Path) -> None:
     run(

@@ -72,6 +72,7 @@ async def test_records_are_read_as_the_first_release_read_them(old):
     assert differs == {}
 
 
+@pytest.mark.integration
 async def test_credentials_of_the_first_release_log_in(old):
     for path, given in {
         "auth/userpass/login/ann": {"password": "pw-ann-1"},

@@ -77,6 +77,7 @@ def test_pinned_fields_keep_their_names_and_order(shapes, pinned):
     assert not changed, 'rename a field with msgspec.field(name="old"), and add new fields last'
 
 
+@pytest.mark.integration
 def test_every_struct_and_field_is_pinned(shapes, pinned):
     lines = [" ".join([name, *shape]) for name, shape in shapes.items() if len(pinned.get(name, [])) < len(shape)]
     assert not lines, f"add to {PINNED.name}:\n" + "\n".join(lines)

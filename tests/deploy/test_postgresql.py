@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import asyncpg
+import pytest
 from support.database_cluster import running_database_cluster
 from support.postgres import running_postgres
 
@@ -29,6 +30,7 @@ async def give(url):
         await connection.close()
 
 
+@pytest.mark.integration
 async def test_a_server_needs_no_other_rights(tmp_path):
     with running_postgres() as server:
         await give(server.url)

@@ -10,6 +10,8 @@ import pytest
 from support.kv_cluster import running_kv_cluster
 from support.server import BINARY, clean_environment
 
+pytestmark = pytest.mark.integration
+
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 
 

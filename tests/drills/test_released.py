@@ -8,6 +8,8 @@ from support.released import FIRST, ReleaseMissing, unpack
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
+pytestmark = pytest.mark.integration
+
 KNOWN = "from strongroom_cluster.raft.transport import PROTOCOL; print(PROTOCOL)"
 
 

@@ -70,6 +70,7 @@ async def drill(path: Path, rounds: list[int]) -> None:
         assert pairs >= len(acknowledged) >= sum(rounds[: turn + 1])
 
 
+@pytest.mark.integration
 async def test_short(tmp_path: Path) -> None:
     await drill(tmp_path, [40, 900, 1, 1500])
     assert list_checkpoints(tmp_path)

@@ -9,6 +9,8 @@ import hvac
 import pytest
 from support.server import Server, ended_within, running_production
 
+pytestmark = pytest.mark.integration
+
 WRITERS = 8
 UNSEALED_SECONDS_MAX = 30
 

@@ -20,6 +20,8 @@ from support.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
 
+pytestmark = pytest.mark.integration
+
 SNAPSHOT = "sys/storage/raft/snapshot"
 
 

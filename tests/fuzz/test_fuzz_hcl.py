@@ -1,8 +1,11 @@
 import importlib.util
 from pathlib import Path
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+
+pytestmark = pytest.mark.integration
 
 SPEC = importlib.util.spec_from_file_location("fuzz_hcl", Path(__file__).with_name("fuzz_hcl.py"))
 TARGET = importlib.util.module_from_spec(SPEC)

@@ -1,6 +1,7 @@
 import importlib.util
 from pathlib import Path
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -9,6 +10,7 @@ TARGET = importlib.util.module_from_spec(SPEC)
 SPEC.loader.exec_module(TARGET)
 
 
+@pytest.mark.integration
 @settings(max_examples=150, deadline=None)
 @given(st.integers(0, 1200), st.binary(max_size=64))
 @example(0, b"")

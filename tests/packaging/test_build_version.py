@@ -8,6 +8,8 @@ from packaging.version import Version
 
 from build_version import compute_version
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def source(tmp_path):

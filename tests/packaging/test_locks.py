@@ -4,6 +4,10 @@ import re
 import tomllib
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.integration
+
 PROJECT = Path(__file__).resolve().parents[2]
 LOCKS = ("requirements/build.lock", "requirements/run.lock", "requirements/dev.lock")
 PUBLIC = {"pypi.org", "files.pythonhosted.org"}

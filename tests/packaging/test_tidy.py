@@ -54,6 +54,7 @@ def test_no_module_is_long() -> None:
     assert not {name: lines for name, lines in lengths.items() if lines > LINES_MAX}
 
 
+@pytest.mark.integration
 def test_no_function_is_long() -> None:
     lengths = {
         f"{shown(path)}: {node.name}": (node.end_lineno or 0) - node.lineno + 1
@@ -81,6 +82,7 @@ def test_source_uses_the_technical_terms() -> None:
     assert not found
 
 
+@pytest.mark.integration
 def test_nothing_is_left_for_later() -> None:
     found = [
         f"{shown(path)}:{number}"
@@ -91,6 +93,7 @@ def test_nothing_is_left_for_later() -> None:
     assert not found
 
 
+@pytest.mark.integration
 def test_nothing_unpickles() -> None:
     """A pickle from a disk or a wire runs code; there is none, not even in tests."""
     found = []
@@ -107,6 +110,7 @@ def test_every_package_is_typed() -> None:
     assert all((package / "py.typed").exists() for package in PACKAGES.values())
 
 
+@pytest.mark.integration
 def test_packages_without_tests_do_not_grow() -> None:
     """A package is tested in its mirror folder, or by any test that imports from it. The list of others may only shrink."""
     texts = "\n".join(path.read_text() for path in files("*.py", below=PROJECT / "tests"))
@@ -134,6 +138,7 @@ def test_test_folders_mirror_packages() -> None:
     assert not strangers
 
 
+@pytest.mark.integration
 def test_test_names_are_unique_in_a_folder_and_not_shadowed() -> None:
     """Two functions of one name in one file: the first would silently not run."""
     found = []

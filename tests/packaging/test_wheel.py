@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.integration
+
 PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
 DEPLOY = "strongroom_node/deploy/"

@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from sim import credentials
@@ -23,6 +24,7 @@ class Least:
         return values[0]
 
 
+@pytest.mark.integration
 @settings(max_examples=6)
 @given(st.integers(0, 10**9).map(random.Random))
 @example(Least())

@@ -9,6 +9,8 @@ from sim.world import NEVER, World, plan_for
 
 from strongroom_cluster.raft.replication.log_matching import Corrections
 
+pytestmark = pytest.mark.integration
+
 SCHEDULES = 320
 PARTS = 4
 

@@ -18,6 +18,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.integration
 @given(VALUES)
 def test_round_trip(value: Any) -> None:
     assert codec.unpack(codec.pack(value)) == value

@@ -52,6 +52,7 @@ def test_parameters_are_parsed_as_the_drivers_do(text, parameters):
     assert parse_parameters(text) == parameters
 
 
+@pytest.mark.integration
 @given(values, values, values)
 def test_any_character_survives_in_any_component(user, password, dbname):
     expected = {"user": user, "password": password, "dbname": dbname}

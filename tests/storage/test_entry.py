@@ -27,6 +27,7 @@ def test_length_counts_bytes() -> None:
         encode_key("a" * 65536)
 
 
+@pytest.mark.integration
 @given(st.text())
 def test_any_text_is_a_key_or_refused(path: str) -> None:
     try:

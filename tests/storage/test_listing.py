@@ -30,6 +30,7 @@ def run_in(keys: list[bytes]) -> KeyScanner:
     return run
 
 
+@pytest.mark.integration
 @given(KEYS, PREFIXES, st.one_of(st.just(""), SEGMENTS, SEGMENTS.map("{}/".format)), LIMITS)
 def test_list_page_equals_a_model(keys: set[bytes], prefix: bytes, after: str, limit: int) -> None:
     below = [key[len(prefix) :] for key in keys if key.startswith(prefix)]
@@ -41,6 +42,7 @@ def test_list_page_equals_a_model(keys: set[bytes], prefix: bytes, after: str, l
         assert found == (expected if limit < 0 else expected[:limit])
 
 
+@pytest.mark.integration
 @given(
     KEYS, PREFIXES, st.one_of(st.just(""), SEGMENTS, SEGMENTS.map("{}/".format), SEGMENTS.map("a/{}".format)), LIMITS
 )

@@ -42,6 +42,7 @@ def change(model: dict[str, bytes], key: str, value: bytes | None) -> None:
         model[key] = value
 
 
+@pytest.mark.integration
 @settings(max_examples=60)
 @given(STEPS)
 def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
@@ -86,6 +87,7 @@ def test_equals_a_model(make_vault: Any, steps: list[Any]) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.integration
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=2), st.booleans(), st.integers(0, 2)), max_size=30))
 def test_an_overlay_settles_only_what_its_writer_laid(steps: list[tuple[bytes, bool, int]]) -> None:
     overlay, model = Overlay(), {}

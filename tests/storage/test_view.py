@@ -131,6 +131,7 @@ async def test_decoders_do_not_share_objects(vault: Any) -> None:
     assert view.get_checked("k", bytes) == b"\x01"
 
 
+@pytest.mark.integration
 async def test_what_does_not_decode_is_not_kept(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"\xc1")
@@ -148,6 +149,7 @@ async def test_sealing_forgets_objects(vault: Any) -> None:
     assert not vault.barrier.checked.entries
 
 
+@pytest.mark.integration
 @settings(max_examples=30)
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.none() | st.binary(max_size=2)), max_size=20))
 def test_checked_equals_get(make_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:

@@ -45,6 +45,7 @@ async def send(settings: Settings) -> int:
             assert not client.clock.sleeps
 
 
+@pytest.mark.integration
 async def test_the_server_certificate_and_its_name_are_verified(secured, ca):
     assert await send(configure(secured, ca)) == 200
     assert await send(configure(secured, ca, tls_server_name="vault.test")) == 200

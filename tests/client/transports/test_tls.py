@@ -82,6 +82,7 @@ def test_the_file_and_the_cause_are_named(tmp_path: Path, content: bytes, reason
         assert str(refused.value) == f"Error loading TLS files: {path}{reason}"
 
 
+@pytest.mark.integration
 def test_which_of_two_files_is_wrong(tmp_path: Path, own: tuple[str, str, str]) -> None:
     cert, key, other = (saved(tmp_path / name, text) for name, text in zip("cko", own, strict=True))
     create_tls_context(Settings(client_cert=cert, client_key=key))

@@ -130,6 +130,7 @@ def test_prefixes_are_bounded():
 SIZES = st.sampled_from([1, 2, 255, 256, 65_535, 65_536, 300_000])
 
 
+@pytest.mark.integration
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(SIZES, SIZES), max_size=12), st.sampled_from([300, 70_000, 256 << 10]))
 def test_the_length_of_a_stream_is_known_before(sizes, block):
@@ -181,6 +182,7 @@ def test_edited_anywhere_it_is_refused_or_the_same():
         )
 
 
+@pytest.mark.integration
 def test_edited_inside_it_is_refused():
     plain = gzip.decompress(WHOLE)
     end = plain.index(b"SHA256SUMS.sealed") + 500  # what comes then is checked with the root key
@@ -316,6 +318,7 @@ def test_a_state_beyond_eight_gigabytes_has_a_header():
     assert list(taken.feed(tar.build_header("state.bin", 1 << 40, 0) + b"a")) == [("state.bin", b"a")]
 
 
+@pytest.mark.integration
 def test_a_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20
@@ -352,6 +355,7 @@ def test_what_follows_the_end_is_refused():
                 read(WHOLE + more, step)
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=2000))
 @settings(max_examples=100)
 def test_garbage_is_refused(data):

@@ -277,6 +277,7 @@ async def test_a_state_that_does_not_fit_is_refused(place, monkeypatch):
         place.unpack(data)
 
 
+@pytest.mark.integration
 async def test_cut_or_edited_anywhere_nothing_is_staged(place):
     store = await made(count=50)
     whole = archive(store)

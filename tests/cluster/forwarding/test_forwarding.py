@@ -132,6 +132,7 @@ async def test_requests_share_a_connection_and_do_not_wait_for_each_other(
     assert standby.in_flight_count == active.receiver.running == active.receiver.running_bytes == 0
 
 
+@pytest.mark.integration
 async def test_a_large_payload_passes(active: Active, standby: ForwardSender) -> None:
     data = bytes(range(256)) * (1 << 15)
     assert (await standby.forward("n1", active.address, {}, data, 10)).payload == data[::-1]
@@ -415,6 +416,7 @@ async def test_plain_text_is_refused(active: Active) -> None:
     writer.close()
 
 
+@pytest.mark.integration
 async def test_calls_without_a_word_are_bounded(active: Active, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
     writers = [(await asyncio.open_connection(HOST, active.listener.port))[1] for _ in range(5)]
@@ -424,6 +426,7 @@ async def test_calls_without_a_word_are_bounded(active: Active, monkeypatch) -> 
     await settle(lambda: not active.listener._handshakes)
 
 
+@pytest.mark.integration
 async def test_one_node_may_not_take_all_connections(active: Active) -> None:
     senders = [ForwardSender(issue_node_certificate(AUTHORITY, "n2", time.time())) for _ in range(5)]
     for made in senders[:4]:
@@ -434,6 +437,7 @@ async def test_one_node_may_not_take_all_connections(active: Active) -> None:
         await made.close()
 
 
+@pytest.mark.integration
 async def test_who_does_not_read_answers_is_not_read_from(active: Active, monkeypatch) -> None:
     monkeypatch.setattr(link, "UNSENT_BYTES_MAX", 1 << 16)
     raw = context()

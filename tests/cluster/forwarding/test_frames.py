@@ -22,6 +22,8 @@ from strongroom_cluster.forwarding.frames import (
     truncate_reason,
 )
 
+pytestmark = pytest.mark.integration
+
 NUMBERS = st.integers(0, (1 << 63) - 1)
 TEXTS = st.text(st.characters(codec="utf-8"), max_size=20)
 HEADERS = st.dictionaries(TEXTS, TEXTS, max_size=5)

@@ -77,6 +77,7 @@ def test_a_wrong_one_is_refused_and_not_repeated(text):
     assert "secret" not in str(refused.value)
 
 
+@pytest.mark.integration
 @given(st.text(max_size=60))
 def test_any_text_is_read_or_refused(text):
     try:

@@ -25,6 +25,8 @@ from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.session import DatabaseUnreachable, connect
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
+pytestmark = pytest.mark.integration
+
 GRANTS = PROJECT / "deploy" / "postgresql" / "grants.sql"
 # Each matches its arguments better than the built-in one, or as well and earlier on the search path.
 SHADOWS = """

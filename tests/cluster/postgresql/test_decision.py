@@ -39,6 +39,7 @@ def test_a_lead_that_was_given_up_is_free():
 entries = st.lists(st.integers(1, 3), min_size=1, max_size=8).map(sorted)  # the term of each entry
 
 
+@pytest.mark.integration
 @given(entries, entries, st.integers(0, 8), st.integers(0, 8))
 def test_a_copy_fits_exactly_if_its_last_entry_is_the_databases(ours, theirs, applied, first):
     """Logs with one term at an index are the same up to there: terms are unique to one leader."""

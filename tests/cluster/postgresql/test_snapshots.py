@@ -12,6 +12,7 @@ from strongroom_storage.entry import RESERVED
 from strongroom_storage.errors import StoreCorrupt
 
 
+@pytest.mark.integration
 @given(st.lists(st.integers(0, 3 * PART_BYTES), max_size=4))
 def test_parts_are_the_same_bytes(sizes):
     pieces = [bytes([number]) * size for number, size in enumerate(sizes)]

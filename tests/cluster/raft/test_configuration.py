@@ -75,6 +75,7 @@ def test_a_new_learner_is_not_taken_for_removed_by_a_voter_that_lags() -> None:
     assert not learner.configuration.is_excluded
 
 
+@pytest.mark.integration
 async def test_a_node_that_was_removed_while_it_was_down_says_so(cluster, until):
     leader = await started(cluster, until)
     await fill(leader, 3)

@@ -1,8 +1,10 @@
 """Who stands, and when, in a cluster whose clock and network the test holds."""
 
+import pytest
 from sim.calm import calm, elected
 
 
+@pytest.mark.integration
 def test_two_that_miss_the_leader_at_the_same_moment_do_not_split_the_votes() -> None:
     for seed in range(20):
         world = calm(seed=seed)

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+import pytest
 import structlog
 from sim.calm import calm
 from sim.world import World
@@ -102,6 +103,7 @@ def test_why_a_leader_stepped_down() -> None:
     assert reasons == ["entry 99 was not decided in time", "takes no part any more"]
 
 
+@pytest.mark.integration
 def test_no_flood_without_a_majority() -> None:
     world = settled()
     first, *rest = sorted(world.nodes, key=lambda name: name != leader(world))

@@ -45,6 +45,7 @@ def test_a_stream_is_read_in_pieces_of_any_size(step: int) -> None:
     assert (parser.is_complete, parser.index, parser.term) == (True, 7, 3)
 
 
+@pytest.mark.integration
 @given(st.integers(0, 10_000), st.integers(1, 255))
 def test_a_flipped_bit_is_found(at: int, mask: int) -> None:
     data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
@@ -210,6 +211,7 @@ async def opened(tmp_path: Path) -> tuple[int, int]:
     return applied, last
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_power_cut", [False, True])
 async def test_a_crash_at_any_step_of_an_installation_leaves_one_store_or_the_other(
     tmp_path: Path, is_power_cut: bool
@@ -261,6 +263,7 @@ async def test_an_installation_copies_nothing_on_the_event_loop(
     assert main not in copied
 
 
+@pytest.mark.integration
 async def test_an_installation_without_space_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(_path: Path, _content: bytes) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")

@@ -9,6 +9,8 @@ from strongroom_cluster.raft.stats import PeerTraffic, RaftStats
 
 from .test_store import fill, is_caught_up, started
 
+pytestmark = pytest.mark.integration
+
 
 def test_a_new_one_has_counted_nothing() -> None:
     stats = RaftStats()

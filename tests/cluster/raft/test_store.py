@@ -17,6 +17,8 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.store import open_store
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StoreCorrupt, StoreFull
 
+pytestmark = pytest.mark.integration
+
 ROOT_KEY = bytes(range(32))
 
 

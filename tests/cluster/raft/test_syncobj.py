@@ -89,6 +89,7 @@ def test_no_function_of_pickle_is_left_in_the_library() -> None:
                 left.loads(b"")
 
 
+@pytest.mark.integration
 def test_a_cluster_runs_where_nothing_can_pickle(monkeypatch: pytest.MonkeyPatch) -> None:
     """Elections, writes, crashes, changes of members and snapshots, with the interpreter's own pickle broken."""
     stdlib = importlib.import_module("pick" + "le")

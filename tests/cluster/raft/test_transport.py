@@ -165,6 +165,7 @@ async def test_an_address_where_no_member_answers_is_reported(monkeypatch) -> No
     await node.end()
 
 
+@pytest.mark.integration
 async def test_two_nodes_talk_both_ways_and_reconnect() -> None:
     ears = {name: Ear() for name in ("n1", "n2")}
     nodes = {name: make(name) for name in ears}
@@ -241,6 +242,7 @@ async def test_a_node_that_is_no_member_is_refused(server) -> None:
     await refused(server, client("n7"), frame(GREETING) + VOTE, "no member")
 
 
+@pytest.mark.integration
 async def test_a_node_that_is_no_member_is_told_so_and_does_not_ask_all_the_time(server) -> None:
     listening, ear = server
     other, other_ear = make("n7", n1=f"127.0.0.1:{listening.port}"), Ear()
@@ -310,6 +312,7 @@ async def test_a_bad_message_of_a_member_ends_its_connection(server) -> None:
     await until(ear, lambda: ear.events == ["+n2", "-n2"])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("turns", range(5))
 async def test_a_call_that_comes_while_it_closes_is_hung_up(turns: int) -> None:
     listening = make("n1")
@@ -344,6 +347,7 @@ async def test_a_listener_that_cannot_accept_tries_again(server, monkeypatch) ->
     assert listening.refusals.count == 4
 
 
+@pytest.mark.integration
 async def test_silence_is_not_waited_for(server) -> None:
     listening, _ = server
     with socket.create_connection(("127.0.0.1", listening.port)):
@@ -352,6 +356,7 @@ async def test_silence_is_not_waited_for(server) -> None:
                 await asyncio.sleep(0.01)
 
 
+@pytest.mark.integration
 async def test_strangers_cannot_fill_the_log_or_the_table(server, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
     listening, _ = server
@@ -443,6 +448,7 @@ async def test_a_server_with_another_name_is_not_talked_to() -> None:
     await other.end()
 
 
+@pytest.mark.integration
 async def test_connections_of_an_authority_that_has_ended_are_made_anew(monkeypatch) -> None:
     monkeypatch.setattr(transport, "TLS_SHUTDOWN_SECONDS", 0.5)
     ears = [Ear(), Ear()]

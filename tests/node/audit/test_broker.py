@@ -167,6 +167,7 @@ async def test_audited_headers_are_shown_or_hashed(audited):
     assert len(headers) == 3
 
 
+@pytest.mark.integration
 async def test_audited_requests_leave_nothing_to_collect(audited):
     """The server's collector seldom looks: a cycle for each request would fill the memory."""
     node, _ = audited

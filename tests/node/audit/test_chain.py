@@ -76,6 +76,7 @@ def test_every_swap_and_every_replay_shows(one, other):
     assert faults([*LOG[: other + 1], LOG[one], *LOG[other + 1 :]])
 
 
+@pytest.mark.integration
 @given(st.integers(0, 11))
 def test_who_makes_the_rest_anew_is_found_by_what_the_cluster_knows(at):
     last = ChainLink(at, LINKS[at]) if at else ChainLink()

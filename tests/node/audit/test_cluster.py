@@ -3,9 +3,12 @@
 import json
 import subprocess
 
+import pytest
 from support.audit import entries_in
 from support.cluster import SHAMIR, running_cluster
 from support.server import BINARY, clean_environment
+
+pytestmark = pytest.mark.integration
 
 
 def test_every_node_records_what_it_answers(tmp_path) -> None:

@@ -115,6 +115,7 @@ async def test_lag(spool, monkeypatch):
     assert not list(spool.folder.glob("*.fed"))
 
 
+@pytest.mark.integration
 async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
     """There is always something that it does not have yet, but never for long."""
     clock = itertools.count()

@@ -190,6 +190,7 @@ TREES = st.recursive(
 )
 
 
+@pytest.mark.integration
 @given(TREES, TREES)
 def test_no_secret_is_in_any_entry(sent, answered):
     response = Response(

@@ -50,6 +50,7 @@ async def test_a_file_gets_everything(node, tmp_path):
     assert paths((tmp_path / "inner/a.log").read_bytes()) == ["sys/audit/log", "sys/mounts"]
 
 
+@pytest.mark.integration
 async def test_a_dead_receiver_stops_nobody_and_gets_all_when_it_is_back(node):
     port = free_port()
     address = f"127.0.0.1:{port}"
@@ -140,6 +141,7 @@ async def test_the_cluster_is_told_how_far_the_records_go(node, monkeypatch):
     assert links[-1]["hash"] == anchor.hash
 
 
+@pytest.mark.integration
 async def test_a_slow_receiver_gets_nothing_twice(node, tmp_path):
     path = str(tmp_path / "s")
     with socket.socket(socket.AF_UNIX) as listener:

@@ -120,11 +120,13 @@ def test_repr_hides_values() -> None:
     assert "hidden" not in repr(parse("-field=hidden").flags)
 
 
+@pytest.mark.integration
 @given(st.lists(st.text(min_size=1).filter(lambda word: not word.startswith("-"))))
 def test_words_without_dashes_are_arguments(words: list[str]) -> None:
     assert parse(*words).arguments == words
 
 
+@pytest.mark.integration
 @given(st.lists(st.text()))
 def test_only_usage_errors(words: list[str]) -> None:
     with contextlib.suppress(UsageFailed):

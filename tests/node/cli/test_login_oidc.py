@@ -78,6 +78,7 @@ def test_what_ends_it_at_once(strongroom, vault, words, answer, told) -> None:
     assert told in outcome.err
 
 
+@pytest.mark.integration
 def test_a_provider_that_posts(strongroom, vault, tmp_path: Path) -> None:
     """The server is given the token first, then asked for the login, as Vault's own command does."""
     port = free_port()

@@ -151,6 +151,7 @@ def imported_by(code: str) -> set[str]:
     return set(done.stdout.split())
 
 
+@pytest.mark.integration
 def test_starting_imports_nothing_heavy() -> None:
     """A start must stay under 100 ms; what is imported is the cause, and does not vary with the machine as time does."""
     names = imported_by(
@@ -173,6 +174,7 @@ def test_a_word_may_stand_for_a_command_inside_another(strongroom) -> None:
     assert re.search("agent +Start an agent", strongroom("-h").out)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("redirections", "code", "out", "err"),
     [

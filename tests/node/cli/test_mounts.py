@@ -235,6 +235,7 @@ def test_a_wrapped_answer_is_not_taken_for_an_empty_one(strongroom, vault: FakeV
     assert outcome.err.startswith("The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests")
 
 
+@pytest.mark.integration
 def test_a_log_that_breaks_off(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.answer("GET", "sys/health", {"sealed": False})
     vault.answer("GET", "sys/monitor", b"4\r\none\n\r\n9\r\ntw", Transfer_Encoding="chunked")
@@ -295,6 +296,7 @@ def test_a_bundle_keeps_what_came_before_the_end(
     assert {answer["errors"][0] for answer in rest} == (set() if end else {"the server's response is truncated"})
 
 
+@pytest.mark.integration
 def test_a_bundle_has_no_holes(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     for path in ("config/state/sanitized", "host-info", "metrics", "ha-status", "in-flight-req", "health"):
         vault.answer("GET", f"sys/{path}", {"path": path})

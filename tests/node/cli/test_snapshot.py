@@ -289,6 +289,7 @@ def test_cut_or_edited_anywhere_it_is_broken() -> None:
             continue
 
 
+@pytest.mark.integration
 def test_bombs_and_strangers_are_refused() -> None:
     files = members_of(WHOLE)
     for name in ("meta.json", "SHA256SUMS", "SHA256SUMS.sealed", "../state.bin", "x" * 150):

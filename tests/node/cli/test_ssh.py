@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from support.fake_vault import FakeVault
 
+pytestmark = pytest.mark.integration
+
 WITNESS = """#!/usr/bin/env python3
 import json, os, sys
 words = sys.argv[1:]

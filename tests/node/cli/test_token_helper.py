@@ -77,6 +77,7 @@ def program(tmp_path: Path, text: str) -> Path:
     return path
 
 
+@pytest.mark.integration
 def test_external_program(tmp_path: Path) -> None:
     store = tmp_path / "kept"
     program(
@@ -91,6 +92,7 @@ def test_external_program(tmp_path: Path) -> None:
     assert helper.get() == "hvs.abc"
 
 
+@pytest.mark.integration
 def test_external_program_that_fails(tmp_path: Path) -> None:
     program(tmp_path, "echo broken >&2; exit 3")
     helper = load_token_helper({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})

@@ -11,6 +11,7 @@ from support.fake_vault import FakeVault
 KEY = bytes(range(32))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("command", "action"), [("import", "import"), ("import-version", "import_version")])
 def test_only_the_server_can_read_the_key(strongroom, vault: FakeVault, tmp_path, command, action) -> None:
     private = rsa.generate_private_key(65537, 2048)

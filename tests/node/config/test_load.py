@@ -428,6 +428,7 @@ def test_no_secret_shows_in_repr():
     assert config.seals[0].settings == {"current_key_id": "1", "current_key": "hunter2"}
 
 
+@pytest.mark.integration
 @settings(max_examples=150, deadline=None)
 @given(
     st.dictionaries(

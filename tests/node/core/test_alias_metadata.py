@@ -1,8 +1,10 @@
 """`alias_metadata` of a role becomes custom metadata of the caller's alias."""
 
+import pytest
 from support.node import running_node
 
 
+@pytest.mark.integration
 async def test_a_login_merges_alias_metadata_into_the_custom_metadata():
     async with running_node() as node:
         await node.ask("update", "sys/auth/userpass", type="userpass")

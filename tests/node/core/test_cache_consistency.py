@@ -227,6 +227,7 @@ async def compare(operator, count):
     return seen
 
 
+@pytest.mark.integration
 async def test_caches_change_no_answer(operator):
     seen = await compare(operator, COMPARED)
     assert min(seen[200], seen[403], seen[404]) > COMPARED / 50, seen

@@ -12,6 +12,7 @@ from strongroom_node.sdk.request import Operation
 OPERATIONS = (Operation.UPDATE, Operation.PATCH, Operation.READ, Operation.LIST, Operation.DELETE)
 
 
+@pytest.mark.integration
 async def test_every_declared_field_rejects_an_oversized_value_and_names_its_limit():
     strings, lists, checked = {}, {}, set()
     async with running_node() as node:

@@ -78,6 +78,7 @@ async def test_what_changed_between_the_steps_counts(node, guarded):
         await validate(node, auth, **{method: [app.passcode(steps=1)]})
 
 
+@pytest.mark.integration
 async def test_a_user_who_is_changed_while_the_factor_is_awaited_has_to_log_in_again(node, guarded):
     async def ask(path, **data):
         return (await node.ask("update", path, **data)).auth

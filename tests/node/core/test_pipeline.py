@@ -83,6 +83,7 @@ async def test_a_changed_policy_holds_for_the_next_request(node):
     assert isinstance(await node.refusal("read", "secret/data/x", token), errors.PolicyDenied)
 
 
+@pytest.mark.integration
 async def test_a_token_bound_to_a_network_is_refused_elsewhere(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="p", token_bound_cidrs=["10.0.0.0/8"])
@@ -101,6 +102,7 @@ async def test_ignored_and_replaced_parameters_are_told(node):
     ]
 
 
+@pytest.mark.integration
 async def test_a_misspelt_setting_is_told_where_the_answer_has_no_body(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     answer = await node.ask("update", "auth/up/users/ann", password="p", polices=["team"], **{"n\r\nx": 1})
@@ -127,6 +129,7 @@ async def test_a_field_of_a_wrong_type_is_refused_after_the_policy(node):
     assert isinstance(await node.refusal("update", "sys/tools/random", "", bytes={"a": 1}), errors.PermissionDenied)
 
 
+@pytest.mark.integration
 async def test_a_disabled_entity_shuts_out_its_tokens(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="p")
@@ -137,6 +140,7 @@ async def test_a_disabled_entity_shuts_out_its_tokens(node):
     assert isinstance(refused, errors.PermissionDenied)
 
 
+@pytest.mark.integration
 async def test_the_guides_templated_policy(node):
     await node.policy(
         "developer", 'path "secret/data/{{identity.entity.name}}/*" { capabilities = ["create", "update", "read"] }'
@@ -389,6 +393,7 @@ async def test_who_has_no_token_cannot_fill_the_store_with_wrapped_answers(node)
     assert len(node.core.parts.barrier.view("token/id/").walk()) == before
 
 
+@pytest.mark.integration
 async def test_a_login_may_bind_the_token_to_its_address(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="p", token_strictly_bind_ip=True)
@@ -412,6 +417,7 @@ async def test_a_login_that_was_under_way_when_its_method_went_gives_no_token(no
     assert node.core.parts.barrier.view("token/id/").walk() == before
 
 
+@pytest.mark.integration
 async def test_the_open_document_is_made_once_and_follows_the_mounts(node):
     first = (await node.ask("read", "sys/internal/specs/openapi", "")).raw.body
     assert (await node.ask("read", "sys/internal/specs/openapi", "")).raw.body is first
@@ -517,6 +523,7 @@ async def test_a_write_waits_for_no_other_mount(node):
     assert view.walk() == []
 
 
+@pytest.mark.integration
 async def test_a_long_policy_is_read_before_it_is_needed(node):
     await node.policy("long", "".join(f'path "a/{n}" {{ capabilities = ["read"] }}\n' for n in range(15_000)))
     token = await node.token("long")

@@ -3,6 +3,7 @@
 import inspect
 import re
 
+import pytest
 from support.node import running_node
 
 from strongroom_node.sdk.path import Where
@@ -22,6 +23,7 @@ def _opens_transaction(handler) -> bool:
     return any(".transaction()" in text for text in texts)
 
 
+@pytest.mark.integration
 async def test_reads_that_write_are_the_active_nodes():
     """By that the pipeline knows them, and no other node begins them in vain."""
     async with running_node() as node:

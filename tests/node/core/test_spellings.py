@@ -5,6 +5,8 @@ from support.spellings import World, running_world
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, PolicyDenied, TooManyRequests
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 async def node():

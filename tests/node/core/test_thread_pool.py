@@ -28,6 +28,7 @@ async def test_a_flood_of_logins_is_refused_and_holds_up_no_engine(node):
     assert await logins.run_blocking(int) == 0
 
 
+@pytest.mark.integration
 async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
     await node.ask("update", "sys/mounts/transit", type="transit")
     await node.ask("update", "sys/mounts/pki", type="pki")
@@ -46,6 +47,7 @@ async def test_a_signature_does_not_wait_behind_rsa_keys(node, monkeypatch):
     await asyncio.gather(*keys)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("kind", "path", "fields"),
     [

@@ -31,6 +31,7 @@ def test_aliases_stand_for_engines_that_exist():
         registry.load_engine_type(kind).prepare(a_mount(kind, options=options))
 
 
+@pytest.mark.integration
 def test_other_names_are_unknown():
     for name in ("", "kv-v2", "../kv", "os"):
         for load in (registry.load_engine_type, auth_registry.load_auth_method):

@@ -268,6 +268,7 @@ async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harn
     assert harness.records() == []
 
 
+@pytest.mark.integration
 async def test_requests_have_their_turn_while_many_leases_are_to_be_revoked_later(harness, monkeypatch):
     _, entry = await harness.token()
     leases = [(await harness.lease(entry)).secret.lease_id for _ in range(10 * SLICE_SIZE)]

@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,6 +20,7 @@ def test_what_is_due_is_taken_and_the_next_is_told():
     assert plan_revocations([due(5)], 2.0, 10).next_at == 5
 
 
+@pytest.mark.integration
 @given(st.lists(st.floats(0, 100), max_size=30), st.floats(0, 100), st.integers(1, 10))
 def test_the_plan_is_as_the_model(times, now, limit):
     times = sorted(times)

@@ -44,6 +44,7 @@ async def run_until(harness, end):
     await harness.worker.revoke_all_due()
 
 
+@pytest.mark.integration
 async def test_an_outage_gives_up_no_lease_and_delays_no_other_system(harness, owner):
     outage = Outage(harness, "pg")
     waiting = [(await harness.lease(owner, system="pg", ttl=10)).secret.lease_id for _ in range(200)]
@@ -128,6 +129,7 @@ async def test_what_its_system_soon_has_done_is_not_held(harness, owner, monkeyp
     assert not held
 
 
+@pytest.mark.integration
 async def test_requests_have_their_turn_while_many_leases_go(harness, owner, monkeypatch):
     for _ in range(20 * removal_module.SLICE_SIZE):
         await harness.lease(owner, ttl=10)
@@ -249,6 +251,7 @@ async def test_intents_that_crashes_left_do_not_delay_the_leases_of_their_system
     assert len(pauses) <= len(intents)
 
 
+@pytest.mark.integration
 async def test_a_system_that_falls_behind_is_logged_once_a_minute(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 1)
     for _ in range(8):

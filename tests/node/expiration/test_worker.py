@@ -258,6 +258,7 @@ async def test_memory_is_one_page_whatever_is_due(harness, monkeypatch):
     assert set(pages) == {17}
 
 
+@pytest.mark.integration
 async def test_what_ends_one_after_another_ends_in_few_rounds(harness, monkeypatch):
     """Each round is a commit, which costs a cluster as much as dozens of requests. However slow the machine is, they
     begin so far apart."""
@@ -293,6 +294,7 @@ actions = st.lists(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=25)
 @given(actions)
 def test_the_leases_are_as_the_model(plan):

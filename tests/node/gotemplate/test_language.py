@@ -11,6 +11,8 @@ from strongroom_node.gotemplate.formatting import sprintf
 from strongroom_node.gotemplate.literals import format_float, quote
 from strongroom_node.gotemplate.values import from_bytes
 
+pytestmark = pytest.mark.integration
+
 
 def render(text, data=None, functions=BUILTINS, syntax=Syntax()):
     return Evaluator(parse(text, functions, "t", syntax), functions, Budget(10_000)).render(data)

@@ -9,6 +9,8 @@ from strongroom_node.ha.address_change import find_address_conflicts
 from strongroom_node.ha.cluster import ClusterNodeInfo, RaftCluster
 from strongroom_node.ha.roster import build_own_record
 
+pytestmark = pytest.mark.integration
+
 ROOT_KEY = bytes(range(32))
 NOWHERE: Any = None
 

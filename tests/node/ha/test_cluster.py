@@ -9,6 +9,8 @@ from support.authenticator import Authenticator
 from support.cluster import CONFIGURATION, PATIENT, SHAMIR, Cluster, running_cluster
 from support.server import free_port
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory):

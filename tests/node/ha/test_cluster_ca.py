@@ -2,6 +2,7 @@
 
 import shutil
 
+import pytest
 from cryptography import x509
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -80,6 +81,7 @@ async def test_a_rekey_brings_another_one_whatever_the_age(store) -> None:
     assert authorities.all[0].signs
 
 
+@pytest.mark.integration
 async def test_after_a_power_cut_a_node_has_the_authorities_that_the_others_trust(tmp_path) -> None:
     """Its store is built anew from what it knows to be committed, and without a certificate nobody tells it more."""
     root_key, settings = bytes(range(32)), RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
@@ -122,6 +124,7 @@ def test_members_that_tell_nothing_have_a_day() -> None:
 STEPS = st.lists(st.sampled_from(["rekey", "review", "down", "up", "look", "day"]), max_size=30)
 
 
+@pytest.mark.integration
 @given(STEPS)
 @example(["down", "rekey", "day", "rekey", "day", "rekey"])
 def test_no_member_is_ever_cut_off_by_a_change_of_authority(steps: list[str]) -> None:

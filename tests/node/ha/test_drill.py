@@ -76,6 +76,7 @@ async def cluster(monkeypatch):
         await fake.drills.stop()
 
 
+@pytest.mark.integration
 async def test_a_silence_ends_on_its_own_timer_and_the_mount_expires(cluster):
     await cluster.start("silence", 1)
     assert (await cluster.wait_for_outcome()).state == "completed"

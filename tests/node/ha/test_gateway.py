@@ -168,6 +168,7 @@ async def test_a_write_that_wrote_nothing_is_confirmed(error) -> None:
     assert harness.events == ["run", "prove"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
 async def test_a_deposed_node_does_not_answer_from_what_it_knew(error) -> None:
     harness = GatewayHarness(is_active=True)
@@ -372,6 +373,7 @@ async def test_an_unknown_fate_is_told_and_nothing_else_is_tried() -> None:
     assert harness.gateway.unknown == 1
 
 
+@pytest.mark.integration
 async def test_clients_are_sent_to_a_node_that_cannot_be_reached_from_here() -> None:
     harness = GatewayHarness()
     harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000

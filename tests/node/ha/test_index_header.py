@@ -39,6 +39,7 @@ def test_nothing_is_asked_for_without_the_header() -> None:
     assert parse_required_index({}, lambda: 1 / 0) == RequiredIndex()
 
 
+@pytest.mark.integration
 @given(st.text(max_size=80) | st.binary(max_size=60).map(lambda data: base64.b64encode(data).decode()))
 def test_anything_else_is_refused(value: str) -> None:
     with pytest.raises(BadRequest):

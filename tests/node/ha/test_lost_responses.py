@@ -20,6 +20,8 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown
 
+pytestmark = pytest.mark.integration
+
 CHANGES = {
     "a new version": ("update", "kv/data/x", {"data": {"v": 2}}),
     "a patched version": ("patch", "kv/data/x", {"data": {"w": 2}}),

@@ -108,6 +108,7 @@ async def test_health_says_so_in_the_code_of_a_node_that_is_no_use_to_clients(qu
         assert (await client.ask(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
 
 
+@pytest.mark.integration
 def test_a_node_that_lost_the_others_is_not_healthy_until_one_is_back(tmp_path):
     """Whichever process of the node answers, and though nobody has sent it a request."""
     with running_cluster(tmp_path) as cluster:

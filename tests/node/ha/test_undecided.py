@@ -16,6 +16,8 @@ from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, Propos
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import LogFull, StorageError
 
+pytestmark = pytest.mark.integration
+
 MISMATCH = "check-and-set parameter did not match the current version"
 
 

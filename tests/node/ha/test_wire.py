@@ -59,6 +59,7 @@ def shown(request: Request) -> dict[str, tuple[type, object]]:
     return {name: (type(getattr(request, name)), getattr(request, name)) for name in Request.__struct_fields__}
 
 
+@pytest.mark.integration
 @given(REQUESTS)
 @settings(max_examples=100)
 def test_a_request_comes_back_as_it_was(request_in) -> None:
@@ -149,6 +150,7 @@ def test_nothing_secret_is_printed() -> None:
     assert "secret" not in f"{request} {request!r} {[request]}"
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=80))
 @settings(max_examples=200)
 def test_garbage_is_refused(data: bytes) -> None:
@@ -198,6 +200,7 @@ def test_a_node_of_the_first_release_is_told_of_ceremonies_as_it_knows_them():
     assert convert_to_legacy_ceremony(encode_request(unread)) is None  # who answers it says what is wrong
 
 
+@pytest.mark.integration
 @given(
     st.integers(100, 999),
     st.binary(max_size=9),

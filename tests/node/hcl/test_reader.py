@@ -198,6 +198,7 @@ def test_reading_takes_few_steps():
     assert calls < 100 * 11 * 8  # 11 marks a rule
 
 
+@pytest.mark.integration
 def test_a_position_of_each_of_many_lines_is_found_quickly():
     tree = parse("".join(f"k{number} = 1\n" for number in range(60_000)))
     assert [item.position.line for item in tree.items] == list(range(1, 60_001))
@@ -246,12 +247,14 @@ def document(tree):
     return "".join(f"{key} = {written(value)}\n" for key, value in tree.items())
 
 
+@pytest.mark.integration
 @settings(max_examples=200)
 @given(TREE)
 def test_what_is_written_is_read(tree):
     assert to_plain(parse(document(tree))) == tree
 
 
+@pytest.mark.integration
 @settings(max_examples=200)
 @given(TREE)
 def test_json_is_read_as_the_json_module_reads_it(tree):
@@ -271,6 +274,7 @@ PYHCL_TREE = st.dictionaries(
 LABELLED = st.lists(st.tuples(NAME, NAME, PYHCL_TREE), max_size=3, unique_by=lambda block: block[:2])
 
 
+@pytest.mark.integration
 @settings(max_examples=30, deadline=None)
 @given(PYHCL_TREE, LABELLED)
 def test_equals_pyhcl(tree, labelled):

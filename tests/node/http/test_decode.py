@@ -293,6 +293,7 @@ def expect_400(refusal):
     assert refusal.status == 400
 
 
+@pytest.mark.integration
 @given(st.text(max_size=60).map(lambda text: "/" + text) | st.text("/.%2eEfF?a\x00é", max_size=60))
 def test_any_target(target):
     try:

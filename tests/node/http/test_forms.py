@@ -33,6 +33,7 @@ PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=1000)
 @given(st.lists(PIECES, max_size=12).map("".join))
 def test_reads_what_the_standard_library_reads(text):

@@ -4,6 +4,7 @@ import asyncio
 import re
 from itertools import pairwise
 
+import pytest
 import uvloop
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -14,6 +15,8 @@ from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
 from strongroom_node.http.wire import states
+
+pytestmark = pytest.mark.integration
 
 SETTINGS = ListenerSettings(
     port=0,

@@ -56,6 +56,7 @@ DOCUMENT = st.recursive(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=300)
 @given(DOCUMENT, st.integers(1, 4), st.integers(0, 9), st.integers(0, 9), st.integers(1, 9))
 def test_counts_what_a_loop_over_all_marks_counts(document, depth, strings, entries, size):
@@ -71,6 +72,7 @@ def test_too_many_escapes():
     assert not refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX - 1) + b'"}', JSONLimits())
 
 
+@pytest.mark.integration
 def test_long_bodies_are_looked_at_with_pauses():
     assert len(list(check_json_limits(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
 

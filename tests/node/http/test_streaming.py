@@ -158,6 +158,7 @@ async def test_a_stream_that_breaks_cuts_the_connection(version):
         await node.until(lambda: not node.listener.connections)
 
 
+@pytest.mark.integration
 async def test_a_client_that_stops_reading_is_bounded_and_cut_off():
     pieces = Pieces(count=4000)
     async with edge(core(pieces)) as node:
@@ -178,6 +179,7 @@ async def test_a_client_that_stops_reading_is_bounded_and_cut_off():
         await node.until(lambda: not node.listener.connections)
 
 
+@pytest.mark.integration
 async def test_a_client_that_reads_late_gets_everything():
     pieces = Pieces(count=400)
     async with edge(core(pieces)) as node:
@@ -190,6 +192,7 @@ async def test_a_client_that_reads_late_gets_everything():
         assert (await read_chunks(client))[1] == b"".join(pieces.pieces)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_stuck", [True, False])
 async def test_a_client_that_goes_ends_the_stream(is_stuck):
     gate = asyncio.Event()
@@ -237,6 +240,7 @@ async def test_a_piece_that_is_never_made_ends_the_stream():
         assert pieces.closed == 1
 
 
+@pytest.mark.integration
 async def test_the_end_of_the_listener_cuts_a_stream():
     gate = asyncio.Event()
     gate.set()

@@ -149,6 +149,7 @@ async def test_the_invitation_to_continue_comes_after_the_check():
         assert (await client.reply()).data["size"] == 5
 
 
+@pytest.mark.integration
 async def test_a_reader_that_is_slow_slows_the_sender():
     taker = Taker()
     taker.gate.clear()

@@ -7,12 +7,14 @@ from hypothesis import strategies as st
 from strongroom_node.identity.keys import encode_name, is_id, pack_pair, unpack_pair
 
 
+@pytest.mark.integration
 @given(st.text(max_size=60), st.text(max_size=60))
 def test_names_share_a_key_only_if_they_differ_in_case_alone(one, other):
     if one.lower() != other.lower():
         assert encode_name(one) != encode_name(other)
 
 
+@pytest.mark.integration
 @given(st.text(st.characters(codec="latin-1", exclude_characters="µßÿ"), max_size=60))
 def test_case_does_not_matter(name):
     assert encode_name(name) == encode_name(name.upper()) == encode_name(name.lower())
@@ -24,6 +26,7 @@ def test_what_becomes_another_letter_when_lowered_is_no_way_to_its_name(lookalik
     assert encode_name(lookalike) != encode_name(lookalike.lower())
 
 
+@pytest.mark.integration
 @given(st.text(max_size=300))
 def test_a_key_is_one_harmless_segment(name):
     key = encode_name(name)

@@ -246,6 +246,7 @@ async def test_a_mount_that_goes_takes_its_aliases_along(identity):
     assert identity.view.walk(f"alias/name/{USERPASS.accessor}") == []
 
 
+@pytest.mark.integration
 async def test_no_group_is_passed_over_and_one_too_many_is_refused(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
 

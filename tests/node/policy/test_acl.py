@@ -34,6 +34,7 @@ PATH = st.lists(st.sampled_from(["a", "b", "ab", "", "abc", "+", "a+", "é"]), m
 NAMES = st.sets(st.sampled_from(["read", "list", "create", "deny", "sudo", "update"]), max_size=3)
 
 
+@pytest.mark.integration
 @settings(max_examples=400)
 @given(st.lists(st.tuples(PATTERN, NAMES), max_size=8), PATH)
 @example([("a/*", {"read"}), ("a", {"list"})], "a/")
@@ -59,6 +60,7 @@ def test_equals_the_slow_oracle(rules, path):
 GRANTS = st.sets(st.sampled_from(["read", "list"]), min_size=1)
 
 
+@pytest.mark.integration
 @settings(max_examples=200)
 @example([("a", set()), ("a*", {"read"})], "a/", "a")
 @given(st.lists(st.tuples(PATTERN, GRANTS), max_size=6), PATH.map(lambda p: p.strip("/") + "/"), PATH)
@@ -299,12 +301,14 @@ def steps(work):
     return count
 
 
+@pytest.mark.integration
 def test_a_request_costs_the_same_however_many_rules_there_are():
     few, many = (acl_of("".join(rule(f"+/team{n}/+/x", "read") for n in range(number))) for number in (3, 3000))
     for path in ("kv/team2/a/x", "kv/other/a/x", "kv/team2/a/b/c/d"):
         assert steps(lambda: many.check(Operation.READ, path)) == steps(lambda: few.check(Operation.READ, path))
 
 
+@pytest.mark.integration
 def test_looking_for_visible_mounts_costs_as_much_as_mounts_and_rules_together():
     few, many = (acl_of("".join(rule(f"+/team{n}/x", "deny", "read") for n in range(number))) for number in (3, 3000))
     assert steps(lambda: many.has_mount_access("kv/")) == steps(lambda: few.has_mount_access("kv/"))

@@ -85,6 +85,7 @@ def test_an_allowed_value_is_allowed_however_it_is_sent_and_nothing_else_is(name
 VALUES = st.one_of(st.booleans(), st.integers(-2, 5), st.sampled_from(["true", "1", "0", "a", "A", "a,b", "*", "a*"]))
 
 
+@pytest.mark.integration
 @given(st.sampled_from(sorted(FIELDS)), st.one_of(VALUES, st.lists(VALUES, max_size=2)), VALUES)
 def test_values_that_read_the_same_are_treated_the_same(name, value, pattern):
     """What a field makes of a value is that value, too."""

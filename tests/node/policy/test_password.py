@@ -66,6 +66,7 @@ RULES = st.lists(
 )
 
 
+@pytest.mark.integration
 @given(RULES, st.integers(0, 20))
 def test_passwords_meet_their_policy(rules, more):
     length = max(4, sum(rule.count_min for rule in rules) + more)

@@ -22,6 +22,7 @@ def rules(number):
     return "".join(f'path "a" {{ denied_parameters = {{ a = ["{each:x}"] }} }}\n' for each in range(number))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("write", "number"), [(required, 4000), (values, 6000), (rules, 3500)])
 def test_four_times_as_many_parameters_cost_about_four_times_as_much(write, number):
     def seconds(count):

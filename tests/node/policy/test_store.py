@@ -136,6 +136,7 @@ async def test_names_that_storage_refuses_grant_nothing(policies):
     assert policies.get_acl(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
 
 
+@pytest.mark.integration
 async def test_the_caches_are_bounded(policies):
     await policies.write("own", OWN)
     for n in range(COMPILED_MAX + 10):
@@ -152,6 +153,7 @@ async def test_a_stored_policy_that_does_not_parse_stops_its_holders(policies, b
         policies.get_acl(("bad", "default"))
 
 
+@pytest.mark.integration
 async def test_a_long_policy_holds_up_nobody(policies, barrier):
     text = "".join(f'path "secret/data/{n}/*" {{ capabilities = ["read"] }}\n' for n in range(15_000))
     with pauses() as found:

@@ -132,6 +132,7 @@ ASKED = st.lists(st.sampled_from(["a", "b", "ab", "aab", "bb"]), min_size=1, max
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=500)
 @given(st.lists(DENIALS, min_size=1, max_size=3), GRANTS, ASKED, st.sampled_from(["a", "b", "ab", "aa"]))
 def test_no_value_permits_more_than_another(denials, grants, path, team):

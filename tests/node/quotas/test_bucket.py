@@ -1,5 +1,6 @@
 """Rate-limit buckets against a plain model, and the choice of the closest quota."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -40,6 +41,7 @@ def test_a_blocked_client_stays_out_though_its_window_is_over():
     assert buckets.count_request(rule, "c", 31.0).allowed
 
 
+@pytest.mark.integration
 @given(st.lists(st.floats(0, 5), max_size=60), st.integers(1, 5))
 def test_never_more_than_the_rate_in_one_window(gaps, rate):
     rule, buckets, now = RateLimit(name="q", rate=float(rate), interval=3.0), RateLimitBuckets(), 0.0
@@ -76,6 +78,7 @@ def test_a_clock_that_goes_backwards_starts_a_new_window():
 _PATHS = st.lists(st.sampled_from(["a", "b", "ab", ""]), min_size=1, max_size=4).map("/".join)
 
 
+@pytest.mark.integration
 @given(
     st.lists(st.builds(lambda path, end: path + end, _PATHS, st.sampled_from(["", "/", "*", "/*"])), max_size=8), _PATHS
 )

@@ -9,6 +9,7 @@ KNOWN = Session()
 PARTITIONS = KNOWN.get_available_partitions()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", PARTITIONS)
 def test_every_partition_of_the_sdk(name):
     partition = get_partition(name)

@@ -47,6 +47,7 @@ def test_nonsense_is_no_address(text):
         parse_cidrs([text])
 
 
+@pytest.mark.integration
 @given(st.ip_addresses().filter(lambda address: not getattr(address, "ipv4_mapped", None)), st.integers(0, 128))
 def test_an_address_is_within_its_own_block(address, bits):
     bits = min(bits, address.max_prefixlen)

@@ -65,6 +65,7 @@ def test_base64url_has_letters_of_its_own_and_no_padding(text):
         decode_base64url(text)
 
 
+@pytest.mark.integration
 @given(st.text(max_size=40))
 def test_any_text_is_read_or_refused(text):
     for decode in (decode_base64, decode_base64url):

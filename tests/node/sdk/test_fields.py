@@ -15,6 +15,7 @@ json_values = st.recursive(
 ALL = {kind.__name__: kind() for kind in fields.Field.__subclasses__()}
 
 
+@pytest.mark.integration
 @given(st.sampled_from(sorted(ALL)), json_values)
 def test_any_json_is_read_or_refused(name, value):
     refusal = name

@@ -31,6 +31,7 @@ def test_many_stars_cost_little():
     assert not matches_any("a" * 200, ["*a" * 60 + "b"])
 
 
+@pytest.mark.integration
 @given(st.text("ab", max_size=6), st.lists(st.text("ab*", max_size=6), max_size=4))
 def test_matching_and_the_index_agree_with_fnmatch(name, globs):
     matching = {glob for glob in globs if fnmatchcase(name, glob)}

@@ -63,6 +63,7 @@ TWO = Passwords(given=Account(username="app_a"), other=Account(username="app_b")
 SCRIPT = st.lists(st.sampled_from(["", "", "stop", "stop after", "refuse"]), max_size=30)
 
 
+@pytest.mark.integration
 @given(SCRIPT)
 async def test_the_password_of_one_user_is_never_lost(script):
     users = Users(ONE, script)
@@ -78,6 +79,7 @@ async def test_the_password_of_one_user_is_never_lost(script):
     assert (users.stored.next, users.stored.changed_at) == ("", 7.0)
 
 
+@pytest.mark.integration
 @given(SCRIPT)
 async def test_of_two_users_the_one_that_was_read_works_until_the_rotation_after_the_next(script):
     users = Users(TWO, script)

@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 
 from strongroom_node.sdk.schedules import Schedule, ScheduleInvalid, read_schedule
 
+pytestmark = pytest.mark.integration
+
 SATURDAY = datetime(2026, 1, 3, 3, 0, tzinfo=UTC).timestamp()
 WEEK = 7 * 86400
 

@@ -117,6 +117,7 @@ WORDS = ["{{", "}}", "{{-", "-}}", " ", "if", "else", "end", "eq", "printf", "tr
          "(", ")", "|", "7", "/*", "*/", '"', "\\", "x", "len", "and", "with", "$a", ":=", "=", ".", "gt", "slice"]  # fmt: skip
 
 
+@pytest.mark.integration
 @given(st.lists(st.sampled_from(WORDS), max_size=30).map("".join))
 def test_any_text_is_filled_or_refused(text):
     with suppress(TemplateInvalid):

@@ -186,6 +186,7 @@ def shown(port, context):
         return secured.getpeercert(binary_form=True)
 
 
+@pytest.mark.integration
 def test_it_is_signed_renewed_under_load_and_kept_for_a_sealed_node(tmp_path):
     port = free_port()
     listener = f"""

@@ -7,6 +7,8 @@ import pytest
 
 from strongroom_node.server import hardening
 
+pytestmark = pytest.mark.integration
+
 
 def in_child(code):
     """The output of code that changes its own process for good."""

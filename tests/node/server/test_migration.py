@@ -92,6 +92,7 @@ def test_what_cannot_be_copied_is_named(tmp_path, text, reason):
         migrate([str(file)], {})
 
 
+@pytest.mark.integration
 def test_the_command_names_what_is_wrong(tmp_path):
     command = [BINARY, "operator", "migrate"]
     environment = clean_environment(tmp_path)

@@ -122,6 +122,7 @@ disable_mlock = true
         return await asyncio.to_thread(ask)
 
 
+@pytest.mark.integration
 async def test_answers_tell_the_node_only_if_so_wanted(tmp_path):
     wanted = "enable_response_header_hostname = true\nenable_response_header_raft_node_id = true"
     told = await headers_told(tmp_path, wanted)
@@ -149,6 +150,7 @@ max_lease_ttl = "{ttl}"
 """
 
 
+@pytest.mark.integration
 async def test_a_reload_takes_up_levels_and_certificates_and_nothing_wrong(tmp_path):
     file = tmp_path / "server.hcl"
 
@@ -189,6 +191,7 @@ async def test_a_taken_port_is_an_error_that_leaves_nothing_behind(dev):
             raise AssertionError("two servers share a port")
 
 
+@pytest.mark.integration
 async def test_a_node_that_never_started_can_be_stopped(tmp_path):
     file = tmp_path / "server.hcl"
     file.write_text(
@@ -201,6 +204,7 @@ async def test_a_node_that_never_started_can_be_stopped(tmp_path):
         await node.stop()
 
 
+@pytest.mark.integration
 async def test_durable_secrets_survive_a_stop(tmp_path):
     file = tmp_path / "server.hcl"
     file.write_text(

@@ -14,6 +14,7 @@ from strongroom_node.server.diagnosis.machine import check_limits
 from strongroom_node.server.preflight import check_cluster_prerequisites
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_api_port", [False, True])
 def test_a_server_exits_if_its_cluster_port_is_in_use(tmp_path, is_api_port):
     with socket.create_server(("127.0.0.1", 0)) as occupied:

@@ -19,6 +19,8 @@ from support.server import clean_environment
 
 from strongroom_node.server.start import start_unless_stopped
 
+pytestmark = pytest.mark.integration
+
 SECONDS_MAX = 120
 
 

@@ -2,6 +2,7 @@
 
 import time
 
+import pytest
 from support.cluster import STATIC_SEAL
 from support.database_cluster import running_database_cluster
 from support.fake_consul import FakeConsul
@@ -16,6 +17,7 @@ def held_by(fake, node):
     return key is not None and bool(key.session) and str(node.port) in key.value.decode()
 
 
+@pytest.mark.integration
 def test_who_holds_the_lock_leads_and_gives_it_up_with_the_lead(tmp_path):
     fake = FakeConsul(now=time.monotonic)
     with running_fake(vault=fake), running_postgres() as server:

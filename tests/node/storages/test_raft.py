@@ -29,6 +29,7 @@ def opened(tmp_path, node_id):
     )
 
 
+@pytest.mark.integration
 async def test_the_data_of_a_node_is_not_opened_under_another_name(tmp_path):
     unused = opened(tmp_path, "typo")
     await unused.close()

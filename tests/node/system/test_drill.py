@@ -250,6 +250,7 @@ async def test_bad_input_is_rejected_by_name(body, message):
         assert message in str(await node.refusal("update", "sys/drill", **body))
 
 
+@pytest.mark.integration
 async def test_a_single_raft_node_has_no_failure_tolerance(tmp_path: Path):
     async with running_raft_node(tmp_path) as node:
         assert "no failure tolerance" in str(await node.refusal("update", "sys/drill", kind="silence"))

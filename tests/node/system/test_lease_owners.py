@@ -55,6 +55,7 @@ async def test_counts_by_role_with_the_last_hour(node):
     assert web["paths"] == {"auth/ci/approle/login": 2, "ssh/creds/r": 2}
 
 
+@pytest.mark.integration
 async def test_users_are_named_by_their_login(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="pw")

@@ -6,6 +6,8 @@ from support.node import running_node
 from strongroom_node.sdk import errors
 from strongroom_node.system.leases import PATHS
 
+pytestmark = pytest.mark.integration
+
 
 async def ordinary(node, *policies):
     """A token with the default policy and these."""

@@ -46,6 +46,7 @@ def operations(document):
     }
 
 
+@pytest.mark.integration
 def test_the_command_line_knows_which_paths_need_sudo(documents):
     """`-output-policy` asks no server."""
     for path, item in documents[0]["paths"].items():
@@ -112,6 +113,7 @@ def test_answers_say_what_they_hold_and_what_of_it_is_secret(documents):
     assert "content" not in found["post", "/auth/{approle_mount_path}/role/{role_name}"]["responses"]["200"]
 
 
+@pytest.mark.integration
 async def test_every_default_has_the_type_of_its_schema():
     async with running_node() as node:
         await mount_everything(node)

@@ -17,6 +17,8 @@ from strongroom_node.sdk.errors import PolicyDenied, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import StorageError
 
+pytestmark = pytest.mark.integration
+
 SECONDS_MAX = 0.15
 """Three times what is aimed at, for busy machines. A leader is replaced that is silent for 0.3 to 0.6 s."""
 

@@ -2,11 +2,13 @@
 
 import asyncio
 
+import pytest
 from support.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 
 
+@pytest.mark.integration
 async def test_one_profile_at_a_time_and_none_that_nobody_waits_for():
     async with running_node() as node, asyncio.timeout(30):
         both = [asyncio.create_task(node.ask("read", "sys/pprof/profile", seconds=60)) for _ in range(2)]

@@ -25,6 +25,7 @@ async def node():
         yield made
 
 
+@pytest.mark.integration
 async def test_every_setting_is_shown_and_may_be_written_back(node):
     for path, values in SYSTEM.items():
         await node.ask("update", path, **values)

@@ -12,6 +12,8 @@ from strongroom_node.core.cluster.interface import StandaloneBackend
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import DECLARED, Metrics
 
+pytestmark = pytest.mark.integration
+
 ROOT_KEY = bytes(range(32))
 PREFIXES = ("autopilot.", "core.leadership_lost", "core.step_down", "ha.", "raft.", "raft_storage.")
 

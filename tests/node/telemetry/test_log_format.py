@@ -52,6 +52,7 @@ def test_no_value_can_forge_a_line(render):
         assert "\r" not in line
 
 
+@pytest.mark.integration
 @given(st.text(), st.dictionaries(st.text(min_size=1), st.one_of(st.text(), st.integers(), st.floats(), st.binary())))
 def test_anything_becomes_one_line(event, fields):
     assert format_standard_line(LogMessage(AT, "info", "core", event, fields)).splitlines(keepends=False).__len__() == 1

@@ -2,6 +2,7 @@
 
 import gzip
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -43,6 +44,7 @@ def packed(data):
     return found
 
 
+@pytest.mark.integration
 @given(STACKS)
 def test_what_is_written_is_what_the_format_says(stacks):
     profile = Profile((("samples", "count"), ("cpu", "nanoseconds")), stacks, 10_000_000, 5)

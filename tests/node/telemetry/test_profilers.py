@@ -3,7 +3,11 @@
 import asyncio
 import threading
 
+import pytest
+
 from strongroom_node.telemetry import profilers
+
+pytestmark = pytest.mark.integration
 
 
 def names(profile):

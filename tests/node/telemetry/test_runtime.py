@@ -1,8 +1,11 @@
 import gc
 
+import pytest
+
 from strongroom_node.telemetry.runtime import RuntimeMetrics
 
 
+@pytest.mark.integration
 def test_the_process_tells_its_size_and_what_collecting_took():
     runtime = RuntimeMetrics()
     runtime.start()

@@ -1,6 +1,7 @@
 import math
 import timeit
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -18,6 +19,7 @@ def test_a_summary_counts_everything_and_remembers_the_newest():
     assert RING_SIZE * 2 <= median < high < highest < RING_SIZE * 3
 
 
+@pytest.mark.integration
 @given(st.lists(st.floats(0, 1e6), min_size=1, max_size=RING_SIZE))
 def test_quantiles_are_those_of_the_sorted_list(values):
     summary = Summary()

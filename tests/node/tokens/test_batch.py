@@ -57,6 +57,7 @@ def test_nothing_of_it_can_be_read_and_no_two_are_alike():
     assert b"default" not in raw
 
 
+@pytest.mark.integration
 @given(st.integers(0), st.integers(1, 255))
 def test_any_change_of_any_byte_is_refused(position, change):
     token = batch.encrypt_token(KEY, ENTRY)
@@ -66,6 +67,7 @@ def test_any_change_of_any_byte_is_refused(position, change):
     assert batch.decrypt_token(KEY, forged, "k") is None
 
 
+@pytest.mark.integration
 @given(st.text(max_size=200))
 def test_no_text_passes_or_fails_otherwise_than_by_being_refused(text):
     assert batch.decrypt_token(KEY, "hvb." + text, "k") is None

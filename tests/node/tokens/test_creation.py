@@ -259,6 +259,7 @@ def test_lease_is_an_old_name_of_ttl():
 names = st.sets(st.sampled_from(["a", "b", "c", "root", "default", "response-wrapping"]), max_size=4)
 
 
+@pytest.mark.integration
 @given(names, names, st.booleans(), st.booleans(), st.sampled_from(["", "service", "batch"]))
 def test_without_sudo_no_child_has_more_than_its_parent(theirs, wanted, no_default, renewable, kind):
     parent = TokenEntry(key="hp", policies=tuple(theirs - {"response-wrapping"}))

@@ -177,6 +177,7 @@ async def test_accessors_are_paged(node):
     assert set((await node.ask("list", "auth/token/accessors", limit=0)).data["keys"]) == set(found)
 
 
+@pytest.mark.integration
 async def test_many_accessors_hold_up_nobody(node):
     draft = TokenEntry(key="", policies=("default",), path="auth/token/create", creation_time=node.now())
     await asyncio.gather(*(node.core.parts.tokens.create(draft) for _ in range(8_000)))

@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ def test_forms():
     assert len(ids.generate_salt()) == 32
 
 
+@pytest.mark.integration
 @given(st.text(alphabet=st.characters(codec=None), max_size=40))
 def test_ids_are_keys_whatever_the_text(text):
     key = ids.hash_token(SALT, text)

@@ -65,6 +65,7 @@ async def test_many_leases_and_children_take_many_small_transactions(harness, mo
     assert harness.records() == []
 
 
+@pytest.mark.integration
 async def test_a_chain_deeper_than_the_stack_of_calls(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 64)
     made = await tree(harness, [None, *range(1500)])
@@ -158,6 +159,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(steps, st.integers(1, 8))
 def test_the_tree_is_as_the_model(plan, steps_max):

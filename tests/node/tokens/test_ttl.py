@@ -64,6 +64,7 @@ lengths = st.one_of(st.just(0), st.integers(1, 20), st.integers(1, 5000))
 fractions = st.integers(0, 999).map(lambda n: n / 1000)
 
 
+@pytest.mark.integration
 @given(
     lengths,
     lengths,

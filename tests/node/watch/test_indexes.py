@@ -46,6 +46,7 @@ async def start_watch(node, token="root", **body):
     return task
 
 
+@pytest.mark.integration
 @given(NAMES, NAMES)
 def test_only_equal_listings_have_equal_fingerprints(first, second):
     assert (fingerprint_listing(first) == fingerprint_listing(second)) == (first == second)

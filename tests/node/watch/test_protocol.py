@@ -12,6 +12,8 @@ from strongroom_node.watch.protocol import (
     validate_indexes,
 )
 
+pytestmark = pytest.mark.integration
+
 INDEXES = st.integers(0, 5)
 WATCHES = st.dictionaries(st.text(max_size=3), st.tuples(st.none() | INDEXES, INDEXES | st.just("denied")), min_size=1)
 

@@ -77,6 +77,7 @@ async def test_a_store_without_versions(node):
     assert (await task)["changed"]["plain/app"] > 0
 
 
+@pytest.mark.integration
 async def test_long_policies_that_change_end_the_watch(node):
     """The next watch compiles them. Doing so in the checking loop would block all requests."""
     long = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))

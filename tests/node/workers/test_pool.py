@@ -18,6 +18,8 @@ from support.audit import entries_in
 from support.kv_cluster import KVCluster, KVNode, running_kv_cluster
 from support.working import lives, only_workers, workers
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KVCluster]:

@@ -8,6 +8,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.workers.read_index import WorkerReadIndex
 
 
+@pytest.mark.integration
 async def test_who_comes_while_a_question_is_on_its_way_shares_the_next() -> None:
     sent: list[int] = []
 

@@ -15,6 +15,8 @@ from support.working import only_workers, workers
 
 from strongroom_node.server.development import generate_certificates
 
+pytestmark = pytest.mark.integration
+
 LISTENERS = """
 listener "tcp" {{
   address       = "127.0.0.1:{tls}"

@@ -6,6 +6,7 @@ import sys
 import pytest
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("told", [(), ("0.0.1",)])
 def test_a_worker_serves_no_node_of_another_version(told: tuple[str, ...]) -> None:
     """The first release tells no version. Descriptors that are none would make any other worker fail otherwise."""

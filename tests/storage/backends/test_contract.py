@@ -84,6 +84,7 @@ def test_what_was_read_stays_as_it_was(backend: Backend) -> None:
     assert read == b"old" * 100
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", sorted(BUILTIN))
 @settings(max_examples=25)
 @given(batches=st.lists(CHANGES, max_size=5), positions=st.lists(KEYS, max_size=5))

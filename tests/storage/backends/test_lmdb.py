@@ -119,6 +119,7 @@ def test_pages_that_were_never_written_are_not_missed(tmp_path: Path, deletes_ma
     backend.close()
 
 
+@pytest.mark.integration
 def test_a_store_opens_only_with_all_pages_in_use(tmp_path: Path) -> None:
     records = end_early(tmp_path, deletes_many=True)
     refused = 0
@@ -165,6 +166,7 @@ def fill(store: LMDBBackend) -> int:
     raise AssertionError("the disk does not get full")
 
 
+@pytest.mark.integration
 def test_a_full_disk_changes_nothing_and_is_over_when_there_is_space(tmp_path: Path) -> None:
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
         store = LMDBBackend(disk.folder)
@@ -185,6 +187,7 @@ def test_a_full_disk_changes_nothing_and_is_over_when_there_is_space(tmp_path: P
         again.close()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("left_bytes", [0, 4096, 16384])
 def test_a_new_store_on_a_full_disk_is_refused(tmp_path: Path, left_bytes: int) -> None:
     """It would end the process."""
@@ -197,6 +200,7 @@ def test_a_new_store_on_a_full_disk_is_refused(tmp_path: Path, left_bytes: int) 
         LMDBBackend(disk.folder / "new").close()
 
 
+@pytest.mark.integration
 def test_what_is_appended_to_a_full_disk_may_be_appended_again(tmp_path: Path) -> None:
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
         store = LMDBBackend(disk.folder)
@@ -238,6 +242,7 @@ def put_many(backend: LMDBBackend, count: int) -> dict[bytes, bytes]:
     return records
 
 
+@pytest.mark.integration
 def test_a_moment_is_read_on_another_thread_while_the_store_changes(tmp_path: Path) -> None:
     backend = LMDBBackend(tmp_path)
     records = put_many(backend, 3000)

@@ -53,6 +53,7 @@ def test_nonsense_under_the_right_key_is_damage(content: object) -> None:
         Keyring.decrypt(ROOT, b"p", b"\x01" + AEAD(ROOT).seal(codec.pack(content), b"p"))
 
 
+@pytest.mark.integration
 @given(st.integers(0, 2**33), st.floats(0, 1e6), st.sampled_from([0, DAY, 5 * DAY]), st.booleans())
 def test_when_rotation_is_due(encryptions: int, age: float, interval: int, is_enabled: bool) -> None:
     keyring = replace(

@@ -10,6 +10,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 KEY = bytes(range(32))
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=64), st.text(max_size=40))
 def test_what_was_sealed_comes_back_with_the_name_of_its_key(plaintext, key_id):
     envelope = seal_envelope(KEY, key_id, plaintext)

@@ -42,6 +42,7 @@ def test_reset_forgets_shares_and_nonce():
     assert (progress.nonce, progress.count) == ("", 0)
 
 
+@pytest.mark.integration
 @given(st.lists(st.binary(min_size=16, max_size=33), max_size=30), st.integers(1, 6))
 def test_unsealing_never_ends_before_the_threshold_of_different_shares(shares, threshold):
     progress = UnsealProgress()

@@ -28,6 +28,7 @@ def slow_product(left, right):
     return product
 
 
+@pytest.mark.integration
 def test_products_equal_schoolbook():
     assert all(
         shamir.multiply(left, right) == slow_product(left, right)
@@ -40,6 +41,7 @@ def test_every_element_but_zero_has_an_inverse():
     assert all(shamir.multiply(element, shamir.invert(element)) == 1 for element in range(1, 256))
 
 
+@pytest.mark.integration
 @given(st.data())
 @settings(max_examples=60)
 def test_any_threshold_of_shares_opens_and_fewer_do_not(data):
@@ -55,6 +57,7 @@ def test_any_threshold_of_shares_opens_and_fewer_do_not(data):
         assert shamir.combine(chosen[: threshold - 1]) != secret
 
 
+@pytest.mark.integration
 @given(st.binary(min_size=1, max_size=40), st.integers(2, 8), st.integers(0, 4))
 @settings(max_examples=30)
 def test_the_oracle_opens_ours_and_we_open_the_oracles(secret, threshold, spare):

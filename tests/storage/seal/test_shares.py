@@ -41,6 +41,7 @@ def test_plans_are_refused_in_known_words(shares, threshold, message):
         SharePlan(shares, threshold).check()
 
 
+@pytest.mark.integration
 @given(st.integers(1, 255), st.integers(1, 255))
 def test_a_plan_is_good_exactly_when_it_can_be_split(shares, threshold):
     good = threshold <= shares and (threshold > 1 or shares == 1)
@@ -63,6 +64,7 @@ def test_keys_of_a_real_server_are_read_and_joined(case):
     assert combine_shares(read[: case["threshold"]], case["threshold"]).hex() == case["key"]
 
 
+@pytest.mark.integration
 @given(st.binary(min_size=16, max_size=33))
 def test_both_spellings_are_read(share):
     assert read_share(share.hex()) == share
@@ -99,6 +101,7 @@ def test_what_is_no_share_is_refused(typed, message):
         read_share(typed)
 
 
+@pytest.mark.integration
 @given(st.text(max_size=80))
 def test_any_text_gives_a_share_or_a_clean_refusal(typed):
     with contextlib.suppress(ShareInvalid):

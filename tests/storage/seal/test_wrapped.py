@@ -13,6 +13,8 @@ from strongroom_storage.seal.wrapped import (
     seal_wrapped,
 )
 
+pytestmark = pytest.mark.integration
+
 KEY = bytes(range(32))
 
 

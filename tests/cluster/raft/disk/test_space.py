@@ -166,6 +166,7 @@ def test_a_full_leader_acknowledges_nothing_and_hands_over(part: str) -> None:
     assert leader(world) is second
 
 
+@pytest.mark.integration
 def test_a_leader_whose_disk_is_nearly_full_finishes_what_is_on_its_way() -> None:
     world = calm()
     first = elected(world)

@@ -167,6 +167,7 @@ def test_the_mark_follows_the_journal(tmp_path: Path) -> None:
     assert FileWatermark(tmp_path / "acknowledged").load() == (LogEnd(3, 20), 3)
 
 
+@pytest.mark.integration
 def test_a_truncation_that_is_interrupted_leaves_no_mark_without_its_entry(tmp_path: Path) -> None:
     journal = opened(tmp_path)
     for index in range(1, 11):
@@ -180,6 +181,7 @@ def test_a_truncation_that_is_interrupted_leaves_no_mark_without_its_entry(tmp_p
     assert not opened(tmp_path).acknowledged.is_missing
 
 
+@pytest.mark.integration
 def test_a_journal_that_lost_its_newest_file_knows_it(tmp_path: Path) -> None:
     journal = opened(tmp_path)
     for index in range(1, 40):
@@ -197,6 +199,7 @@ def test_a_journal_that_lost_its_newest_file_knows_it(tmp_path: Path) -> None:
     assert not again.acknowledged.is_missing
 
 
+@pytest.mark.integration
 def test_a_vote_older_than_the_journal_is_not_given_twice(tmp_path: Path) -> None:
     journal = opened(tmp_path)
     journal.setCurrentTerm(4, "n1")
@@ -254,6 +257,7 @@ async def filled(cluster, count: int, start: int = 0) -> RaftStore:
             return leader
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("is_store_lost", [False, True])
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_a_real_standby_gets_well_by_itself(cluster, until, loss: str, is_store_lost: bool) -> None:
@@ -279,6 +283,7 @@ async def test_a_real_standby_gets_well_by_itself(cluster, until, loss: str, is_
     await filled(cluster, 5, start=60)  # with this node a majority
 
 
+@pytest.mark.integration
 async def test_a_node_alone_does_not_start_without_what_it_acknowledged(tmp_path, until) -> None:
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path, settings)
@@ -299,6 +304,7 @@ async def test_a_node_alone_does_not_start_without_what_it_acknowledged(tmp_path
         await store.close()
 
 
+@pytest.mark.integration
 async def test_a_store_of_a_version_without_marks_opens(cluster, until) -> None:
     await started(cluster, until)
     leader = await filled(cluster, 10)

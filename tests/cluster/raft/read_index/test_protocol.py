@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from sim.calm import calm, elected
 from sim.world import SimNode, World
 
@@ -85,6 +86,7 @@ def leader_is(world: World, core) -> bool:
     return core.raft.is_leader and core.raft.term == max(node.core.raft.term for node in world.nodes.values())
 
 
+@pytest.mark.integration
 async def test_who_asks_after_the_question_has_left_waits_for_the_next(cluster, until) -> None:
     """What is acknowledged between both must not be missed."""
     for name in list(cluster.addresses):

@@ -1,5 +1,6 @@
 """How a message of a leader fits a follower's log."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sim.disk import SimDisk
@@ -52,6 +53,7 @@ def test_what_lies_below_a_snapshot_is_known() -> None:
     assert (verdict.verified, [entry[1] for entry in verdict.entries]) == (6, [6])
 
 
+@pytest.mark.integration
 @given(
     st.lists(st.integers(1, 3), max_size=6),
     st.lists(st.integers(1, 3), max_size=6),

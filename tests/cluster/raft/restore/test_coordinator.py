@@ -212,6 +212,7 @@ def test_a_leader_that_is_cut_off_gives_up_and_says_so() -> None:
     world.check()
 
 
+@pytest.mark.integration
 def test_without_progress_it_is_given_up() -> None:
     world = calm()
     first = elected(world)
@@ -313,6 +314,7 @@ def is_violated(seeds: int) -> bool:
     return False
 
 
+@pytest.mark.integration
 def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(RestoreCoordinator, "truncate_unstaged", lambda _self, _peer, message: message)
     monkeypatch.setattr(RestoreCoordinator, "filter_sendable", lambda _self, _peer, entries: entries)
@@ -320,6 +322,7 @@ def test_a_log_that_takes_a_restore_without_its_state_is_found(monkeypatch: pyte
     assert is_violated(100)
 
 
+@pytest.mark.integration
 def test_a_log_that_leads_through_a_restore_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def restored_at(self: RaftJournal, index: int) -> None:
         self.restores = [pair for pair in self.restores if pair[0] > index]

@@ -286,6 +286,7 @@ def rescued(cluster, *names: str, **non_voters: bool) -> None:
         (cluster.folder / name / "peers.json").write_text(json.dumps(entries))
 
 
+@pytest.mark.integration
 async def test_one_of_three_goes_on_alone_with_all_it_has(cluster, until):
     leader = await started(cluster, until)
     await fill(leader, 50)
@@ -314,6 +315,7 @@ async def test_one_of_three_goes_on_alone_with_all_it_has(cluster, until):
     assert set(store.log.members.voters) == {survivor}
 
 
+@pytest.mark.integration
 async def test_two_of_three_go_on_whoever_had_more(cluster, until):
     leader = await started(cluster, until)
     await fill(leader, 20)
@@ -337,6 +339,7 @@ async def test_two_of_three_go_on_whoever_had_more(cluster, until):
     await until(lambda: not any((cluster.folder / name / "rescue").exists() for name in (behind, ahead)))
 
 
+@pytest.mark.integration
 async def test_a_file_that_makes_no_sense_stops_the_start(cluster, until):
     leader = await started(cluster, until)
     await fill(leader, 2)

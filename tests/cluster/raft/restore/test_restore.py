@@ -13,6 +13,8 @@ from strongroom_cluster.raft.restore.staging import StageDraft
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import LogBusy, NotActive, RootKeyInvalid
 
+pytestmark = pytest.mark.integration
+
 ROOT_KEY = bytes(range(32))
 STAGE = bytes(range(16))
 FACTS = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)

@@ -302,6 +302,7 @@ def test_a_checkpoint_that_is_late_deletes_no_newer_one(tmp_path: Path) -> None:
     node.close()
 
 
+@pytest.mark.integration
 def test_a_draft_that_no_quota_allows_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is free does not tell."""
     monkeypatch.setattr(staging, "SPARE_BYTES", 0)

@@ -3,6 +3,7 @@
 import json
 import tomllib
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,7 @@ SCALARS = st.booleans() | st.integers(-(2**63), 2**63 - 1) | st.text(max_size=12
 VALUES = st.recursive(SCALARS, lambda inner: st.lists(inner) | st.dictionaries(KEYS, inner), max_leaves=6)
 
 
+@pytest.mark.integration
 @given(st.dictionaries(KEYS, VALUES, max_size=3))
 def test_every_format_reads_back(document):
     assert json.loads(encode_json(document, "  ", escape_html=True)) == document

@@ -91,6 +91,7 @@ def test_a_daemon_that_reads_a_stream(tmp_path, monkeypatch):
     sink.close()
 
 
+@pytest.mark.integration
 def test_a_slow_daemon_gets_nothing_twice(tmp_path, monkeypatch):
     monkeypatch.setattr(syslog, "DAEMON_SOCKET", str(tmp_path / "log"))
     monkeypatch.setattr(syslog, "WRITE_TIMEOUT_SECONDS", 0.01)

@@ -19,6 +19,8 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
+pytestmark = pytest.mark.integration
+
 START = "2026-01-02T03:04:05Z"
 LATER = "2026-01-02T04:04:05Z"
 

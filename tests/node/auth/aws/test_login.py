@@ -11,6 +11,8 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFai
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
+pytestmark = pytest.mark.integration
+
 ACCOUNT = "arn:aws:iam::123456789012"
 
 

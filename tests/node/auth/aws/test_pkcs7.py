@@ -31,6 +31,7 @@ def test_only_trusted_certificates_count(name):
             verify_signed_data(data, trusted)
 
 
+@pytest.mark.integration
 @settings(max_examples=300)
 @given(st.sampled_from(sorted(VECTORS)), st.integers(0, 1 << 16), st.integers(1, 255), st.booleans())
 def test_no_change_gives_other_content(name, at, flipped, is_cut):

@@ -68,6 +68,7 @@ async def test_a_provider_must_be_who_it_says(people, provider, document):
         await people.configure(provider)
 
 
+@pytest.mark.integration
 async def test_jwks_pairs_trust_each_key_set_and_survive_the_loss_of_one(issued, provider):
     with running_provider() as other:
         pairs = [{"jwks_url": f"{each.address}/jwks", "jwks_ca_pem": each.certificate} for each in (other, provider)]

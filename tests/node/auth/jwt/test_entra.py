@@ -7,6 +7,8 @@ from support.fake_vault import TLSServer, running_fake
 from strongroom_node.auth.jwt import entra
 from strongroom_node.sdk.errors import BadRequest
 
+pytestmark = pytest.mark.integration
+
 MANY = [f"group-{number}" for number in range(250)]
 LEGACY_ENDPOINT = "https://graph.windows.net/tenant-1/users/ann/getMemberObjects"
 

@@ -7,6 +7,8 @@ from support.fake_vault import running_fake
 from strongroom_node.auth.jwt import google
 from strongroom_node.sdk.errors import BadRequest
 
+pytestmark = pytest.mark.integration
+
 PARENTS = {
     "ann@example.org": ["dev@example.org", "ops@example.net"],
     "dev@example.org": ["staff@example.org"],

@@ -16,6 +16,8 @@ from strongroom_storage.errors import NotActive
 
 from .conftest import BACK
 
+pytestmark = pytest.mark.integration
+
 
 def test_the_provider_leaves_it_to_clients_to_hang_up(provider):
     """Else their connections may still be open when a test has ended."""

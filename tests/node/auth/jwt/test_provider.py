@@ -30,6 +30,7 @@ def issuer(request):
         yield SimpleNamespace(address=f"{address}/oidc", certificate="", key=key)
 
 
+@pytest.mark.integration
 async def test_the_contract(mount, issuer):
     given = {"oidc_discovery_url": issuer.address, "oidc_discovery_ca_pem": issuer.certificate}
     client = {"oidc_client_id": CLIENT_ID, "oidc_client_secret": CLIENT_SECRET}

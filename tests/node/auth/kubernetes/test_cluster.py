@@ -28,6 +28,7 @@ def known(request):
         yield f"{address}/k8s", token, ServiceAccount(*account, audiences=(AUDIENCE,))
 
 
+@pytest.mark.integration
 async def test_reviews(known):
     address, token, account = known
     with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "")

@@ -161,6 +161,7 @@ async def test_names_that_kubernetes_would_not_give(mount, cluster, name):
     assert not cluster.asked
 
 
+@pytest.mark.integration
 async def test_with_keys_the_signature_counts_too(mount, cluster):
     config = {"kubernetes_host": cluster.address, "token_reviewer_jwt": "reviewer-token"}
     await mount.request("update", "config", {**config, "pem_keys": [public_pem("next"), public_pem()]})

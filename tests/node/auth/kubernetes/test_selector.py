@@ -26,6 +26,7 @@ def test_fits(text, fits):
     assert parse_selector(text).matches(LABELS) is fits
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "text",
     [

@@ -99,6 +99,7 @@ async def test_lost_datagrams_are_sent_again(fake, monkeypatch):
         await is_password_accepted(of(fake, read_timeout=0.05), "ann", "ann-pw")
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=60))
 def test_any_datagram(data):
     async def receive():

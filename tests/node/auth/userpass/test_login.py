@@ -96,6 +96,7 @@ async def test_only_who_knows_the_password_learns_of_the_address_rule(users):
         assert await users.request("update", "login/far", {"password": "p"}, address=address)
 
 
+@pytest.mark.integration
 async def test_a_password_that_changes_while_it_is_compared_lets_nobody_in(users, monkeypatch):
     await users.request("update", "users/ann", {"password": "old"})
     started, go_on = asyncio.Event(), asyncio.Event()

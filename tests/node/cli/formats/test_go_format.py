@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -27,6 +28,7 @@ def test_durations() -> None:
     assert not any(is_duration_name(name) for name in ["creation_time", "ttlx", "expiration", "periodic"])
 
 
+@pytest.mark.integration
 @given(st.text(alphabet="ab \n", max_size=200), st.integers(0, 8))
 def test_wrap_keeps_words_and_width(text: str, indent: int) -> None:
     wrapped = wrap_text(text, indent, 20)

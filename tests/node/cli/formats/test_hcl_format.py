@@ -105,6 +105,7 @@ def test_empty() -> None:
     assert format_hcl("\n\n") == ""
 
 
+@pytest.mark.integration
 @given(st.text(alphabet='ab"{}[]=,# \n$\\', max_size=60))
 def test_any_text_is_formatted_for_good_or_refused(source: str) -> None:
     try:
@@ -154,6 +155,7 @@ def a_body(random: Random, depth: int = 3) -> str:
     return text
 
 
+@pytest.mark.integration
 @given(st.randoms(use_true_random=False).map(a_body))
 def test_what_the_server_reads_can_be_laid_out_and_means_the_same(source: str) -> None:
     once = format_hcl(source)
@@ -162,6 +164,7 @@ def test_what_the_server_reads_can_be_laid_out_and_means_the_same(source: str) -
     assert all(once.count(comment) == source.count(comment) for comment in ("# c", "/* d */"))
 
 
+@pytest.mark.integration
 @given(st.text(alphabet='ab"{}[]=,# \n', max_size=20))
 def test_what_the_server_refuses_is_refused(source: str) -> None:
     try:

@@ -25,6 +25,7 @@ def test_other_words_stay_bare(text: str) -> None:
     assert dump_yaml({"id": text}) == f"id: {text}\n"
 
 
+@pytest.mark.integration
 @given(st.text(alphabet="0123456789eExobn_.+-:~ truflsayin\n#", max_size=8))
 def test_a_text_is_read_back_as_a_text(text: str) -> None:
     written = dump_yaml({"id": text})

@@ -150,6 +150,7 @@ async def test_a_hanging_seal_does_not_hold_operators_or_the_end(sealed, service
         await sealed.keeper.stop()
 
 
+@pytest.mark.integration
 async def test_an_opening_under_way_is_over_when_the_end_begins(sealed, monkeypatch):
     """Else the core would get ready to serve after it has put everything away."""
     monkeypatch.setattr(auto_unseal, "FIRST_ATTEMPT_TIMEOUT_SECONDS", 1)  # enough to begin in

@@ -72,6 +72,7 @@ NAMES = st.sampled_from(
 )
 
 
+@pytest.mark.integration
 @settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(data=st.data())
 async def test_any_body_ends_in_an_answer_or_a_clean_refusal(opened, data):

@@ -219,6 +219,7 @@ async def test_a_core_that_cannot_start_finds_the_store_moved(place, harness):
     assert await place.opens(place.target)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("move", MOVES, ids="-to-".join)
 async def test_a_crash_at_any_moment_leaves_a_store_that_opens(move, tmp_path):
     """A store on disk is copied as a kill would leave it: before the one commit, and as soon as it is acknowledged."""
@@ -257,6 +258,7 @@ async def test_a_crash_at_any_moment_leaves_a_store_that_opens(move, tmp_path):
     assert found == [False, False, True]
 
 
+@pytest.mark.integration
 @given(st.lists(st.sampled_from(["shamir", "kms", "other", "second"]), min_size=1, max_size=6))
 async def test_any_chain_of_moves_keeps_shares_and_secrets(names):
     place = await Place("shamir", "shamir").found()

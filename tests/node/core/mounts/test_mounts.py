@@ -51,6 +51,7 @@ async def test_unmounting_takes_data_and_tokens_along(node):
     assert isinstance(await node.refusal("read", "one/k"), errors.NotFound)
 
 
+@pytest.mark.integration
 async def test_disabling_a_method_ends_the_tokens_it_gave(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="p")
@@ -99,6 +100,7 @@ async def test_kv_cannot_go_back_to_version_1(node):
     assert refused.messages == ("cannot downgrade mount from version 2",)
 
 
+@pytest.mark.integration
 @given(st.text(max_size=40))
 def test_a_mount_path_has_one_form(text):
     try:
@@ -177,6 +179,7 @@ async def test_a_move_does_not_land_on_a_mount_that_was_made_meanwhile(node):
     assert not node.core.parts.mounts.all()["one/"].tainted
 
 
+@pytest.mark.integration
 async def test_a_method_that_goes_takes_its_lockouts_along(node):
     await node.ask("update", "sys/auth/up", type="userpass")
     await node.ask("update", "auth/up/users/ann", password="p")

@@ -7,6 +7,8 @@ from support.server import free_port
 from strongroom_node.engines.aws.engine import RootConfig
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
+pytestmark = pytest.mark.integration
+
 KEYS = {"access_key": "AKIA", "secret_key": "s3cret"}
 
 

@@ -4,6 +4,8 @@ import pytest
 
 from strongroom_node.sdk.errors import BadRequest
 
+pytestmark = pytest.mark.integration
+
 ARN = "arn:aws:iam::123456789012:role/a"
 
 

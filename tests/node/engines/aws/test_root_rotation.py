@@ -10,6 +10,8 @@ from support.strict_aws import keys_of, task_done
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import SystemUnreachable
 
+pytestmark = pytest.mark.integration
+
 STEPS = ["GetUser", "ListAccessKeys", "CreateAccessKey", "GetUser", "GetCallerIdentity", "DeleteAccessKey"]
 
 

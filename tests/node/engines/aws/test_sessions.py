@@ -2,10 +2,13 @@
 
 import json
 
+import pytest
 from support.server import free_port
 
 from strongroom_node.engines.aws.sessions import merge_policies
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+
+pytestmark = pytest.mark.integration
 
 ARN = "arn:aws:iam::123456789012:role/{}"
 READ = "arn:aws:iam::123456789012:policy/read"

@@ -12,6 +12,8 @@ from strongroom_node.engines.aws.static_roles import select_surplus_keys
 from strongroom_node.sdk import aws_rotation
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemUnreachable, Unavailable
 
+pytestmark = pytest.mark.integration
+
 NAMES = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
 
 

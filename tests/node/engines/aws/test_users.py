@@ -8,6 +8,8 @@ import pytest
 from strongroom_node.engines.aws import users
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
+pytestmark = pytest.mark.integration
+
 POLICY = """{
   "Version": "2012-10-17",
   "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::my-bucket/*"}]

@@ -134,6 +134,7 @@ async def test_users_without_a_lease_are_listed_and_removed(node, ask):
     await revoke(node, kept)
 
 
+@pytest.mark.integration
 async def test_the_server_gets_no_password():
     """It logs statements if it is asked to."""
     with running_postgres(log_statement="all") as server:

@@ -56,6 +56,7 @@ def database():
         yield server
 
 
+@pytest.mark.integration
 def test_the_steps_run_unchanged(database, tmp_path):
     tools = tmp_path / "tools"
     tools.mkdir()

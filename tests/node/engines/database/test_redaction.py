@@ -34,6 +34,7 @@ def test_the_rest_of_a_statement_is_cut_at_the_first_value():
     assert "s3" not in redact_message(message, written, [], ["s3cret-Password"])
 
 
+@pytest.mark.integration
 @given(st.text(st.sampled_from("abcXYZ019-'\"\\ "), min_size=6, max_size=20), st.integers(0, 60))
 def test_no_six_characters_of_a_password_are_shown(password, cut):
     written = "CREATE USER ''@'%' IDENTIFIED BY ''"

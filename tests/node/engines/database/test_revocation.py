@@ -12,6 +12,8 @@ from strongroom_node.sdk.errors import NotFound
 
 from .conftest import connect, running_harness
 
+pytestmark = pytest.mark.integration
+
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'; "
 READER = CREATE + 'GRANT SELECT ON orders TO "{{name}}"; '
 MEMBER = CREATE + 'GRANT shop TO "{{name}}"; '

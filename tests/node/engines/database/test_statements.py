@@ -103,6 +103,7 @@ def test_values_are_spelled_for_their_place():
         filled("DO $$ {{name}} $$", name="a$$b")
 
 
+@pytest.mark.integration
 @given(AWKWARD | TEXTS)
 def test_no_value_ends_its_quotes(value):
     for mark, dialect in (("'", POSTGRESQL), ('"', POSTGRESQL), ("E'", POSTGRESQL), ("'", MYSQL), ("`", MYSQL)):

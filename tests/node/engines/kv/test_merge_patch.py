@@ -56,6 +56,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.integration
 @given(JSON, JSON)
 def test_as_the_pseudocode(target, patch):
     merged = merge_patch(msgspec.json.encode(target), msgspec.json.encode(patch))

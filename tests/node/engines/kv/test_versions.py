@@ -261,6 +261,7 @@ async def _compare(v2, model, made, now):
     assert len(v2.view.walk("versions/")) == kept
 
 
+@pytest.mark.integration
 @settings(max_examples=60)
 @given(STEPS)
 async def test_versions_behave_as_the_model(steps):

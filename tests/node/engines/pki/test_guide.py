@@ -43,6 +43,7 @@ print(found)
 """
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: the chain was not verified")
 def test_commands_run_unchanged_and_openssl_takes_the_chain(tmp_path):
     tools, work = tmp_path / "tools", tmp_path / "work"

@@ -99,6 +99,7 @@ def test_the_display_name_of_a_token():
     assert find_violated_rule(below, "bob.org.", ""), "a token without a name allows nothing"
 
 
+@pytest.mark.integration
 @given(st.text(alphabet="ab*.@-E\0 ", max_size=20), st.sampled_from([SUB, {"allowed_domains": ("b.a",)}]))
 def test_what_is_allowed_belongs_to_a_domain(name, role):
     role = {**role, "allow_localhost": False, "allow_subdomains": True}

@@ -41,6 +41,7 @@ async def test_a_user_lasts_as_long_as_its_lease(node, rabbitmq):
     assert not rabbitmq.users
 
 
+@pytest.mark.integration
 async def test_a_user_whose_making_was_cut_off_at_any_question_is_removed(node, rabbitmq):
     for number, how in itertools.product((1, 2, 3), ("before", "after")):
         rabbitmq.changes.clear()

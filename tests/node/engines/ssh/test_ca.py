@@ -72,6 +72,7 @@ def broken(key):
     return rsa.RSAPrivateNumbers(*fields).private_key(unsafe_skip_rsa_key_validation=True)
 
 
+@pytest.mark.integration
 async def test_an_rsa_key_is_tried_without_holding_up_everybody(ssh):
     key = rsa.generate_private_key(65537, 2048)
     good = pair(key)

@@ -28,6 +28,7 @@ async def test_of_many_helpers_one_is_told(ssh, role):
     assert told == [{"username": "ubuntu", "ip": "10.1.1.1", "role_name": "o"}]
 
 
+@pytest.mark.integration
 async def test_users_may_be_named_by_their_identity():
     async with running_node() as node:
         await node.ask("update", "sys/auth/userpass", type="userpass")

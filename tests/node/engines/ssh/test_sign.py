@@ -120,6 +120,7 @@ async def test_no_name_of_a_caller_becomes_a_pattern_or_a_list(name):
             assert isinstance(refusal, BadRequest)
 
 
+@pytest.mark.integration
 async def test_users_sign_in_with_the_name_they_logged_in_with():
     async with running_node() as node:
         await node.ask("update", "sys/auth/userpass", type="userpass")

@@ -281,6 +281,7 @@ def places(value, path=()):
         yield from places(one, (*path, name))
 
 
+@pytest.mark.integration
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.data())
 def test_whatever_stands_in_a_backup_it_is_read_or_refused(documents, data):

@@ -322,6 +322,7 @@ async def test_what_is_no_batch(transit, path, given):
     assert "failed to parse batch input" in await transit.refusal("update", path, batch_input=given)
 
 
+@pytest.mark.integration
 async def test_rsa_batches_leave_the_event_loop(transit):
     await transit.key(type="rsa-2048")
     before = transit.system.blocking_calls
@@ -405,6 +406,7 @@ async def test_keys_that_do_not_encrypt(transit, kind):
     assert told == f"message decryption not supported for key type {kind}"
 
 
+@pytest.mark.integration
 async def test_rsa_has_an_end(transit):
     await transit.key(type="rsa-2048")
     assert await transit.encrypt(bytes(190))

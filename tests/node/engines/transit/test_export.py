@@ -16,6 +16,7 @@ async def test_what_is_exported_opens_what_was_encrypted(transit):
     assert AESGCM(base64.b64decode(exported["keys"]["1"])).decrypt(blob[:12], blob[12:], None) == b"hi"
 
 
+@pytest.mark.integration
 async def test_forms(transit):
     for kind in ("ed25519", "ecdsa-p256", "rsa-2048"):
         await transit.key(kind, type=kind, exportable=True)

@@ -6,6 +6,7 @@ import json
 from contextlib import suppress
 from functools import cache
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.mounted import Clock, a_mount, open_memory
@@ -15,6 +16,8 @@ from strongroom_node.engines.transit import ENGINE, versions, wrapping
 from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import InputRefused
+
+pytestmark = pytest.mark.integration
 
 KEYS = ("aes256-gcm96", "derived", "ed25519", "ecdsa-p256", "rsa-2048", "hmac")
 WORDS = st.sampled_from(

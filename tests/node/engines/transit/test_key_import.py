@@ -58,6 +58,7 @@ async def wrap(transit):
     return Wrapper((await transit.get("wrapping_key"))["public_key"])
 
 
+@pytest.mark.integration
 async def test_the_wrapping_key_is_made_once(transit, monkeypatch):
     monkeypatch.setattr(wrapping, "WRAPPING_KEY_TYPE", KEY_TYPES["rsa-2048"])
     first = await transit.get("wrapping_key")
@@ -226,6 +227,7 @@ async def test_rotation_of_imported_keys(transit, wrap, clock):
     assert not (await transit.get("keys/k"))["imported_key"]
 
 
+@pytest.mark.integration
 async def test_a_public_half_verifies_and_encrypts(transit, wrap):
     await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": pem(RSA)})
     text = await transit.encrypt(b"hi")
@@ -245,6 +247,7 @@ async def test_a_public_half_verifies_and_encrypts(transit, wrap):
     assert told == "private key imported, key version cannot be updated"
 
 
+@pytest.mark.integration
 async def test_a_private_half_goes_to_its_public_one(transit, wrap):
     """Whoever does not name a version means the newest one, if it lacks this key."""
     await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": pem(RSA)})
@@ -331,6 +334,7 @@ async def test_a_key_moves_from_one_mount_to_another(transit, other, wrap, kind)
         assert await transit.post("hmac/copy", input="aGk=") == made
 
 
+@pytest.mark.integration
 async def test_a_key_is_wrapped_with_the_hash_that_its_receiver_knows(transit, other):
     text = (await transit.get("wrapping_key"))["public_key"]
     await other.request("update", "keys/dest/import", {"type": "rsa-4096", "public_key": text})
@@ -341,6 +345,7 @@ async def test_a_key_is_wrapped_with_the_hash_that_its_receiver_knows(transit, o
     assert await other.refusal("read", "byok-export/dest/src", hash="MD5") == "unknown hash function: MD5"
 
 
+@pytest.mark.integration
 async def test_what_is_not_wrapped(transit):
     await transit.key("rsa", type="rsa-2048")
     await transit.key("closed")

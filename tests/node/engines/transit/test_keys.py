@@ -60,6 +60,7 @@ async def test_every_type(transit, kind):
         assert "keys" not in made
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("bits", [2048, 3072])
 async def test_rsa_keys_are_made_off_the_event_loop(transit, bits):
     made = await transit.key(type=f"rsa-{bits}")

@@ -14,6 +14,8 @@ from strongroom_node.engines.transit import ENGINE
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.sdk.errors import BadRequest
 
+pytestmark = pytest.mark.integration
+
 CIPHERS = [kind.name for kind in KEY_TYPES.values() if kind.family is KeyFamily.AEAD]
 EXAMPLES = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 

@@ -89,6 +89,7 @@ async def test_many_keys_in_pages(transit, clock, count):
     assert {await latest(transit, f"k{number}") for number in range(count)} == {2}
 
 
+@pytest.mark.integration
 async def test_a_key_that_cannot_rotate_keeps_no_other_from_it(transit, clock, monkeypatch):
     await transit.key("full", type="rsa-2048", auto_rotate_period=HOUR)
     await transit.post("keys/full/rotate")
@@ -114,6 +115,7 @@ async def test_an_entry_that_nothing_stands_behind_is_taken_away(transit, clock)
     assert await latest(transit) == 1
 
 
+@pytest.mark.integration
 async def test_every_type_rotates(transit, clock):
     for kind in ("ed25519", "ecdsa-p256", "rsa-2048"):
         await transit.key(kind, type=kind, auto_rotate_period=HOUR)

@@ -29,6 +29,7 @@ async def standby(transit, store, monkeypatch):
     return transit
 
 
+@pytest.mark.integration
 async def test_what_writes_nothing_is_answered(standby):
     for path, fields in (
         ("encrypt/k", {"plaintext": "aGk="}),
@@ -85,6 +86,7 @@ def test_every_use_of_a_key_is_answered_where_it_lands():
     assert {path.where for path in ENGINE.paths} == {Where.ANY, Where.USUAL, Where.ACTIVE}
 
 
+@pytest.mark.integration
 async def test_what_writes_after_all_ends_before_anything_is_made(standby, monkeypatch):
     made = []
     monkeypatch.setattr(versions, "generate_material", lambda *given: made.append(given))

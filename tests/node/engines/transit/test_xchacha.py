@@ -11,6 +11,7 @@ KEY = bytes(range(32))
 NONCE = bytes(range(24))
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=300), st.binary(max_size=50), st.binary(min_size=24, max_size=24))
 def test_there_and_back(data, associated, nonce):
     cipher = XChaCha20Poly1305(KEY)

@@ -15,6 +15,8 @@ from strongroom_node.sdk.errors import BadRequest, NotFound, PolicyDenied
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
+pytestmark = pytest.mark.integration
+
 AUTO = "sys/storage/raft/snapshot-auto"
 LOCAL = {
     "interval": "1h", "retain": 3, "path_prefix": "daily", "storage_type": "local", "local_max_space": 10_000_000,

@@ -25,6 +25,8 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.seals.registry import create_seal
 
+pytestmark = pytest.mark.integration
+
 SNAPSHOT = "sys/storage/raft/snapshot"
 
 

@@ -12,6 +12,8 @@ from strongroom_node.ha.snapshots.stream import SAVES_MAX
 from strongroom_node.sdk.errors import Sealed, Unavailable
 from strongroom_storage.errors import BarrierSealed
 
+pytestmark = pytest.mark.integration
+
 SNAPSHOT = "sys/storage/raft/snapshot"
 
 

@@ -16,6 +16,8 @@ from support.edge import edge
 from strongroom_node.http.server import client_certificates
 from strongroom_node.http.settings import TLSSettings
 
+pytestmark = pytest.mark.integration
+
 AUTHORITY = trustme.CA()
 REFUSED = (ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)
 

@@ -87,6 +87,7 @@ async def test_a_body_reaches_the_core_untouched():
         assert {request.body for request in node.core.requests} == {body}
 
 
+@pytest.mark.integration
 async def test_split_at_every_byte():
     whole = message("LIST", "/v1/a") + message("POST", "/v1/b", body=b'{"k":1}') + message("GET", "/v1/c")
     async with edge() as node:
@@ -304,6 +305,7 @@ async def test_requests_run_in_a_task():
             assert (await client.ask(message(method, "/v1/a"))).status == 200
 
 
+@pytest.mark.integration
 async def test_a_flood_is_bounded_in_memory():
     async with edge(slow_core()) as node:
         client = await node.connect()

@@ -12,6 +12,8 @@ from support.node import running_node
 from strongroom_node.core.thread_pool import LOGIN_THREADS
 from strongroom_node.http.settings import Timeouts, TLSSettings
 
+pytestmark = pytest.mark.integration
+
 LOGIN = message("POST", "/v1/auth/userpass/login/ann", body=b'{"password":"right"}')
 
 

@@ -41,6 +41,7 @@ async def answers(node, authority, *, name="localhost", ciphers=None, certificat
     return client.writer.get_extra_info("ssl_object").getpeercert()["serialNumber"], await client.is_alive()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("before", "after"), [(EC, RSA), (RSA, EC)])
 @pytest.mark.parametrize("name", ["localhost", None])
 async def test_a_certificate_with_another_kind_of_key_replaces_the_old_one(tmp_path, authority, before, after, name):
@@ -59,6 +60,7 @@ async def test_a_certificate_with_another_kind_of_key_replaces_the_old_one(tmp_p
             await answers(node, authority, name=name, ciphers=only_before)
 
 
+@pytest.mark.integration
 async def test_a_client_authority_is_taken_up_and_the_old_one_dropped(tmp_path, authority):
     other = trustme.CA()
     write(authority.issue_cert("localhost"), tmp_path)

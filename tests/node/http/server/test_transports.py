@@ -88,6 +88,7 @@ async def test_plain_text_on_a_tls_port(tls):
         assert not node.core.requests
 
 
+@pytest.mark.integration
 async def test_required_client_certificates(authority, tls, tmp_path):
     own = authority.issue_cert("client.example")
     strange = trustme.CA().issue_cert("client.example")
@@ -107,6 +108,7 @@ async def test_required_client_certificates(authority, tls, tmp_path):
         assert len(node.core.requests) == 1
 
 
+@pytest.mark.integration
 async def test_reload(authority, tls, tmp_path):
     async with edge(tls=tls) as node:
 
@@ -185,6 +187,7 @@ async def test_a_last_answer_under_tls_has_as_much_time_as_any_other(tls):
         assert node.listener.tls_timeouts == (10, 7)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("deal", [None, lambda _client, _peer: False])
 async def test_clients_that_never_shake_hands_take_few_descriptors_and_keep_nobody_out(authority, tls, deal):
     listener = listener_over(port=0, tls=tls, connections_max=8, timeouts=Timeouts(tls_handshake=1000))

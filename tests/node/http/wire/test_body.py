@@ -7,6 +7,8 @@ from hypothesis import strategies as st
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.wire.body import CHUNK_BYTES_MEAN_MIN, SMALL_CHUNKS_MAX, ChunkedBodyParser, SizedBodyParser
 
+pytestmark = pytest.mark.integration
+
 
 def chunked(*chunks):
     return b"".join(b"%x\r\n%b\r\n" % (len(chunk), chunk) for chunk in (*chunks, b""))

@@ -282,6 +282,7 @@ def as_read_by_another(data):
     return message.path, list(message.headers.items()), message.version == (1, 1) and not message.should_close
 
 
+@pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(st.lists(HEADS, min_size=1, max_size=4))
 def test_another_reader_understands_every_head_that_is_taken_alike(heads):

@@ -27,6 +27,7 @@ def read(messages, head_bytes_max=1000, body_bytes_max=1000):
     return found
 
 
+@pytest.mark.integration
 @given(st.lists(st.integers(0, len(STREAM)), max_size=8))
 def test_any_pieces_give_the_same_messages(cuts):
     messages, found, at = MessageReader(), [], 0

@@ -43,6 +43,7 @@ def test_what_cannot_happen(events):
         walk(*events)
 
 
+@pytest.mark.integration
 @given(st.lists(st.sampled_from(EVENTS), max_size=12))
 def test_nothing_leads_back_from_the_end(events):
     state = states.HEAD

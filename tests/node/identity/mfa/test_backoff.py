@@ -1,5 +1,6 @@
 """Tries become rare."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ def test_pauses_double():
     assert left == [0, 0, 0, 0, 0, 30, 60, 120, 240, 480, 900, 900]
 
 
+@pytest.mark.integration
 @given(st.integers(0, 2**40), st.floats(0, 1e10))
 def test_nobody_waits_for_ever(failures, later):
     tries = MFAAttempts(failures=failures, last=1000.0)

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, BERInvalid, element, elements, integer, span
 
 
+@pytest.mark.integration
 @given(st.lists(st.binary(max_size=300), max_size=4), st.integers(0, 1 << 70))
 def test_what_is_written_can_be_read(values, number):
     data = element(SEQUENCE, *(element(OCTETS, value) for value in values), integer(number))

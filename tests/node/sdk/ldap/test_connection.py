@@ -80,6 +80,7 @@ def entry(number, **attributes):
     return found + message(number, success(0x65))
 
 
+@pytest.mark.integration
 async def test_long_lists_of_values_are_read_to_their_end(scripted, monkeypatch):
     """Active Directory returns 1500 at a time, as `memberOf;range=0-1499`."""
     parts = [

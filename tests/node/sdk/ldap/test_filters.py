@@ -61,6 +61,7 @@ def test_what_is_no_filter(text):
         encode(text)
 
 
+@pytest.mark.integration
 @given(st.text(max_size=20))
 def test_no_name_says_anything_but_itself(name):
     """Injection: whatever a caller types is one value."""

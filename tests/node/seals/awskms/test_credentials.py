@@ -14,6 +14,8 @@ from strongroom_node.seals.awskms.settings import read_settings
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealRefused
 
+pytestmark = pytest.mark.integration
+
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/unseal"
 CONNECTION = {"region_name": REGION, "config": AioConfig()}
 

@@ -12,6 +12,8 @@ from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 
+pytestmark = pytest.mark.integration
+
 ARN = "arn:aws:kms:eu-west-1:123456789012:key/1"
 SECRET = "User: arn:aws:iam::123456789012:user/ops is not authorized; token AQoDYXdzE"
 

@@ -15,6 +15,8 @@ from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey, read_wrapped_key, seal_wrapped
 
+pytestmark = pytest.mark.integration
+
 FOREIGN = "arn:aws:kms:eu-west-1:999999999999:key/00000000-0000-0000-0000-000000000000"
 
 

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from support.moto import REGION
 from support.operator import Operator
 from support.server import running_production
@@ -21,6 +22,7 @@ def stanza(moto, key):
     return STANZA.format(region=REGION, address=moto.address, key=key)
 
 
+@pytest.mark.integration
 def test_a_server_opens_by_itself_after_every_start(tmp_path, moto):
     moto.make_key("alias/server")
     seal = stanza(moto, "alias/server")

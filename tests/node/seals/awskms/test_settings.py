@@ -65,6 +65,7 @@ def test_without_the_sdk_the_message_says_how_to_get_it(monkeypatch):
     assert importlib.util.find_spec(awskms.SDK) is not None
 
 
+@pytest.mark.integration
 def test_the_sdk_loads_on_use_only():
     program = (
         "import sys; from strongroom_node.seals.registry import create_seal, find_seal; find_seal('awskms');"

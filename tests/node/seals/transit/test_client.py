@@ -180,6 +180,7 @@ def tls_server(tls_context):
         yield fake
 
 
+@pytest.mark.integration
 async def test_a_certificate_must_be_trusted_and_for_the_name(tls_server, ca_file):
     trusted = {"tls_ca_cert": ca_file, "tls_server_name": NAME}
     assert (await client(tls_server.address, **trusted).post("x", {})).data == {}

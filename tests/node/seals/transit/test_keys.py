@@ -14,6 +14,8 @@ from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
 from strongroom_storage.seal.wrapped import read_wrapped_key
 
+pytestmark = pytest.mark.integration
+
 
 def settings(transit_server: TransitServer, key: str, **more) -> dict[str, str]:
     return {

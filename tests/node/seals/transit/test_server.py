@@ -5,6 +5,8 @@ from support.operator import Operator
 from support.server import START_SECONDS_MAX, ServerDidNotStart, running_production
 from support.transit_server import BINARIES, running_transit_server
 
+pytestmark = pytest.mark.integration
+
 STANZA = """
 seal "transit" {{
   address         = "{address}"

@@ -18,6 +18,7 @@ def test_a_new_key_signs_what_its_public_half_verifies(algorithm: str) -> None:
     assert jws.read_key_id(text) == made.public["kid"]
 
 
+@pytest.mark.integration
 def test_no_thread_waits_while_a_key_is_loaded() -> None:
     """The library would test the primes, and lets nothing else run meanwhile: an active node lost its office by that."""
     made = jws.generate_key_pair("RS256")

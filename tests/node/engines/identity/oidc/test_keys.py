@@ -5,6 +5,8 @@ import pytest
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.sdk import errors
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 async def key(harness):

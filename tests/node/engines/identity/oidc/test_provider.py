@@ -7,6 +7,8 @@ import pytest
 
 from strongroom_node.sdk.encoding import encode_base64url
 
+pytestmark = pytest.mark.integration
+
 CALLBACK = "https://app.example/callback"
 VERIFIER = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk"  # RFC 7636, appendix B
 CHALLENGE = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM"

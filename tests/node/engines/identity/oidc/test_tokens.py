@@ -7,6 +7,8 @@ from joserfc.jwk import ECKey, OctKey
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.sdk import errors
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 async def role(harness):

@@ -113,6 +113,7 @@ async def test_a_wildcard_is_proved_in_dns(client):
     assert await certificate(client, "*.a.test", kind="dns-01")
 
 
+@pytest.mark.integration
 async def test_a_certificate_for_the_protocol_of_the_challenge_proves_a_name(acme, client, monkeypatch, tmp_path):
     _, order, _ = await client.order("a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])

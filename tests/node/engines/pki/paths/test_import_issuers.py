@@ -181,6 +181,7 @@ def build_mesh():
 MESH = build_mesh()
 
 
+@pytest.mark.integration
 @settings(max_examples=50)
 @given(st.lists(st.sets(st.sampled_from(sorted(MESH))), max_size=4))
 def test_updated_chains_equal_chains_built_from_scratch(steps):

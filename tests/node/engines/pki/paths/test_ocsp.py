@@ -89,6 +89,7 @@ async def test_what_cannot_be_answered(authority, leaf):
     assert (await told(authority, question(leaf)))[0] == 401
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="NO OPENSSL: answers were read by one program only")
 async def test_openssl_verifies_the_answer(authority, leaf, tmp_path):
     for name, certificate in zip(("leaf", "root"), leaf, strict=True):

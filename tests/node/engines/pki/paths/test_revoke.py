@@ -314,6 +314,7 @@ async def test_many_entries_take_several_parts_and_are_sent_in_pieces(authority,
     assert len(load_crl_head(authority.engine, name).parts) > 20
 
 
+@pytest.mark.integration
 async def test_entries_of_many_weeks_do_not_become_too_much_for_one_transaction(authority):
     """Each week writes its last part anew, which may be full: without a limit there would be no list any more."""
     name, now, weeks = name_of(authority), int(authority.clock()), range(140)

@@ -92,6 +92,7 @@ def test_a_rejected_csr_gets_a_readable_error(fields, message):
         run_unbatched(parse_csr(build_lax_csr(**fields)))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("variant", CA_VARIANTS)
 async def test_a_ca_that_go_accepts_can_be_imported_and_used(pki, variant, tmp_path):
     root = build_ca(**CA_VARIANTS[variant])
@@ -136,6 +137,7 @@ def mutate(data, mutations):
     return data
 
 
+@pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(MUTATIONS)
 def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies(mutations):
@@ -148,6 +150,7 @@ def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies
     assert not certificate.is_signed_by(original) or der.get_member(certificate.der, 0) == der.get_member(PLAIN_CA, 0)
 
 
+@pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(MUTATIONS)
 def test_a_corrupt_csr_is_a_bad_request(mutations):

@@ -17,6 +17,8 @@ from strongroom_node.engines.pki.x509.signer import CASigner, RSASignatureOption
 from strongroom_node.engines.pki.x509.template import CertificateTemplate
 from strongroom_node.sdk.certificates import encode_pem
 
+pytestmark = pytest.mark.integration
+
 NOW = 1_700_000_000
 RSA = rsa.generate_private_key(65537, 2048)
 KEYS = {

@@ -46,6 +46,7 @@ TIMES = st.integers(-631_152_000, 253_402_300_799)
 TEXTS = st.text("aZ é漢*", min_size=1, max_size=64)
 
 
+@pytest.mark.integration
 @settings(max_examples=60, deadline=None)
 @given(
     st.sampled_from(sorted(KEYS)),
@@ -106,6 +107,7 @@ def test_a_csr_is_taken_from_whoever_has_its_key(bits, digest):
         run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", forged)))
 
 
+@pytest.mark.integration
 @given(
     st.text("aZ é漢*", max_size=21),
     st.lists(st.text("a-.1", min_size=1, max_size=130), max_size=9),
@@ -133,6 +135,7 @@ def test_a_csr_for_a_key_on_another_curve_is_refused(curve):
         run_unbatched(parse_csr(encode_pem("CERTIFICATE REQUEST", encode_der(made))))
 
 
+@pytest.mark.integration
 @given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))
 def test_each_part_of_an_element_is_found(lengths):
     parts = [encode_element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
