@@ -20,6 +20,7 @@ ARGS ?=
 CHART ?=
 W ?=
 DRILL_TESTS ?=
+AGENT_TESTS ?=
 
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
@@ -136,7 +137,8 @@ interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vau
 
 # At most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent_templates.py test_proxy.py test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
+  test_agent.py test_agent_templates.py test_proxy.py test_client.py \
+  test_kubernetes.py test_consul.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
 interop-ci: $(READY) ## The part of `make interop` that CI runs
@@ -159,7 +161,7 @@ READERS := .cache/pki-readers
 
 .PHONY: agent-full
 agent-full: $(READY) ## The agent through failovers, kills and a full disk, and side by side with OpenBao (three minutes)
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/agent/test_cluster.py tests/node/agent/test_crashes.py tests/compat/test_agent_openbao.py
+	@$(BIN)/pytest -m slow -rs -k "$(AGENT_TESTS)" $(ARGS) tests/node/agent/test_cluster.py tests/node/agent/test_crashes.py tests/compat/test_agent_openbao.py
 
 .PHONY: pki-full
 pki-full: $(READY) ## Run the PKI tests at full scale, with zlint and pkilint (needs Go; several minutes)
