@@ -157,7 +157,7 @@ class LibraryCallbacks(Protocol):
         """Record that this node has durably voted for itself."""
         ...
 
-    def on_term_started(self) -> None:
+    def on_elected_leader(self) -> None:
         """Initialize the leader's state after an election, just before the term's first entry is appended."""
         ...
 

@@ -375,7 +375,7 @@ class _CallbackDispatcher:
         """Record that this node has durably voted for itself."""
         self._core.elections.on_election_started()
 
-    def on_term_started(self) -> None:
+    def on_elected_leader(self) -> None:
         """Reset the leader's state: acks from earlier terms are not valid in this one."""
         core = self._core
         core.configuration.begin_term()
@@ -383,7 +383,7 @@ class _CallbackDispatcher:
         core.handover.end()
         core.followers.begin_term()
         core.entries.undecided = 0
-        core.restoration.on_term_started()
+        core.restoration.on_elected_leader()
         core.configuration.update_disk_outlook()
 
     def on_became_leader(self) -> None:

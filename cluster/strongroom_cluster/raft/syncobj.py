@@ -368,7 +368,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._duties.send_round()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
-        self._duties.on_term_started()
+        self._duties.on_elected_leader()
         super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__onSetCodeVersion(self, newVersion: int) -> None:  # noqa: N802, N803

@@ -124,7 +124,7 @@ class MountSystemView:
     async def retry_removals(self, system: str = "") -> None:
         """Retry a system and its irrevocable leases immediately."""
         self._services.connections.get_system(self._mount, system).retry()
-        await self._services.intents.retry_irrevocable(self._mount.accessor, system)
+        await self._services.intents.retry_irrevocable_leases(self._mount.accessor, system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
         """Schedule a task, or cancel it if `at` is 0."""

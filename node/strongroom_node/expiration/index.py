@@ -137,7 +137,7 @@ class LeaseIndex:
         for key in list_storage_keys(lease):
             index_tx.delete(key)
 
-    async def retry_irrevocable(self, is_meant: Callable[[Lease], bool], now: float) -> None:
+    async def retry_irrevocable_leases(self, is_meant: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""
         after = ""
         while names := self.view.walk("irrevocable", after, PAGE_SIZE):

@@ -117,9 +117,9 @@ class IntentStore:
         """Return whether a lease or an intent with this ID exists."""
         return bool(lease_id) and self.index.view.get("id/" + lease_id) is not None
 
-    async def retry_irrevocable(self, accessor: str, system: str) -> None:
+    async def retry_irrevocable_leases(self, accessor: str, system: str) -> None:
         """Retry the revocation of the irrevocable leases of a mount's external system."""
-        await self.index.retry_irrevocable(
+        await self.index.retry_irrevocable_leases(
             lambda lease: lease.mount_accessor == accessor and lease.system == system, self._now()
         )
 

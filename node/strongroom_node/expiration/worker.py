@@ -65,7 +65,7 @@ class ExpirationWorker:
                 try:
                     if not has_retried:
                         # The first release abandoned such leases permanently, often because of an outage.
-                        await self._index.retry_irrevocable(lambda lease: not lease.due, self._now())
+                        await self._index.retry_irrevocable_leases(lambda lease: not lease.due, self._now())
                         has_retried = True
                     next_at = await self.scan_due()
                     await self._run_pending_tidies()

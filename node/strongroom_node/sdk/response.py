@@ -113,7 +113,7 @@ class EncodedResponse(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         """Omit the body and the headers."""
-        return f"<Answer {self.status}>"
+        return f"<EncodedResponse {self.status}>"
 
 
 class Response(msgspec.Struct):

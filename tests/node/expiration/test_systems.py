@@ -206,7 +206,7 @@ async def test_a_lease_that_cannot_be_read_keeps_no_other_from_being_tried_again
         tx.put("id/a/damaged", b"\xff")
         tx.put("irrevocable/a/damaged", b"")
     await tx.commit()
-    await harness.index.retry_irrevocable(lambda lease: lease.mount_accessor == "fake_1234", harness.clock())
+    await harness.index.retry_irrevocable_leases(lambda lease: lease.mount_accessor == "fake_1234", harness.clock())
     await harness.worker.revoke_all_due()
     assert harness.revoked == [lease_id]
 

@@ -196,7 +196,7 @@ class RestoreCoordinator:
 
     # Leader side
 
-    def on_term_started(self) -> None:
+    def on_elected_leader(self) -> None:
         """Reset the peers' staging progress for a new term."""
         for peer in list(self._sending):
             self._stop_sending(peer)

@@ -96,7 +96,7 @@ class PersistentCache:
         """Return a fetcher for templates that saves their leases, and reuses the restored ones."""
         return _PersistentFetcher(self._runtime, session, self)
 
-    def get_unclaimed_lease(self, key: str) -> TemplateLease | None:
+    def get_restored_template_lease(self, key: str) -> TemplateLease | None:
         """Return a restored lease, until `save_lease` is called for its key."""
         return self._contents.template_leases.get(key) if key in self._unclaimed else None
 
@@ -160,7 +160,7 @@ class _PersistentFetcher(Fetcher):
             return await super().fetch(dependency, token, api_path)
         description = json.dumps([type(dependency).__name__, *dataclasses.astuple(dependency)])
         key = hashlib.sha256(description.encode()).hexdigest()
-        lease = self._cache.get_unclaimed_lease(key)
+        lease = self._cache.get_restored_template_lease(key)
         fetched = None if lease is None else await self._resume_lease(lease, token)
         if fetched is None:
             started_at = self._runtime.clock.time()

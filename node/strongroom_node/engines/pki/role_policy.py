@@ -135,29 +135,29 @@ def evaluate_request(
 
     candidate, warnings, malformed = _classify_names(role, request, rule_against)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
-    refusals = [] if request.key is None else list(_check_key(role, request.key))
+    refusals = [] if request.key is None else list(_find_key_violations(role, request.key))
     if not request.common_name and role.require_cn:
         refusals.append(_NO_COMMON_NAME)
     refusals += malformed
     if request.common_name:
-        refusals += _check_common_name(role, request.common_name, rule_against)
+        refusals += _find_common_name_violations(role, request.common_name, rule_against)
     if request.serial_number:
-        refusals += _check_serial_number(role, request.serial_number)
-    refusals += _check_names("subject alternate name", candidate.hosts, rule_against)
+        refusals += _find_serial_number_violations(role, request.serial_number)
+    refusals += _find_name_violations("subject alternate name", candidate.hosts, rule_against)
     if candidate.emails or request.others or candidate.addresses or request.uris:
-        refusals += _check_names(
+        refusals += _find_name_violations(
             "email address", candidate.emails, lambda name: rule_against(name) or _check_mailbox(name)
         )
-        refusals += _check_other_sans(role, request.others)
-        refusals += _check_ip_sans(role, candidate.addresses, request.source)
-        refusals += _check_uri_sans(role, request)
+        refusals += _find_other_san_violations(role, request.others)
+        refusals += _find_ip_san_violations(role, candidate.addresses, request.source)
+        refusals += _find_uri_san_violations(role, request)
     times = _NO_TIME
     try:
         times = compute_validity(role, request.times, limits, now)
     except IssuanceRejected as refused:
         refusals.append(refused.refusal)
-    refusals += _check_user_ids(role, request.user_ids)
-    refusals += _check_fixed_limits(request, candidate, times)
+    refusals += _find_user_id_violations(role, request.user_ids)
+    refusals += _find_fixed_limit_violations(request, candidate, times)
     if refusals:
         return tuple(refusals)
     others = tuple(map(parse_other_san, request.others))
@@ -277,7 +277,7 @@ def _check_mailbox(name: str) -> str:
 # --- individual rules
 
 
-def _check_key(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
+def _find_key_violations(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
     """Check the key of a CSR. A generated key always matches the role."""
     if role.key_type not in {"any", key.type}:
         yield RuleViolation(
@@ -294,7 +294,7 @@ def _check_key(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
         )
 
 
-def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
+def _find_common_name_violations(role: Role, name: str, rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
     if role.cn_validations == ("disabled",):
         return
     kind = "email" if "@" in name else "hostname"
@@ -305,7 +305,9 @@ def _check_common_name(role: Role, name: str, rule_against: Callable[[str], str]
         yield RuleViolation(f"common name {name} not allowed by this role", rule)
 
 
-def _check_names(kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]) -> Iterator[RuleViolation]:
+def _find_name_violations(
+    kind: str, names: tuple[str, ...], rule_against: Callable[[str], str]
+) -> Iterator[RuleViolation]:
     for name in names:
         if rule := rule_against(name):
             yield RuleViolation(f"{kind} {name} not allowed by this role", rule)
@@ -394,14 +396,14 @@ def _check_allowed_domains(role: Role, name: ParsedName) -> str:
     return reason or f"allowed_domains: {name.text} matches none of them"
 
 
-def _check_serial_number(role: Role, number: str) -> Iterator[RuleViolation]:
+def _find_serial_number_violations(role: Role, number: str) -> Iterator[RuleViolation]:
     if not matches_any(number, role.allowed_serial_numbers):
         yield RuleViolation(
             f"serial_number {number} not allowed by this role", "allowed_serial_numbers: no pattern matches"
         )
 
 
-def _check_other_sans(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolation]:
+def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[RuleViolation]:
     try:
         others = [parse_other_san(text) for text in texts]
     except NameInvalid as error:
@@ -433,7 +435,7 @@ def parse_other_san(text: str) -> tuple[str, str]:
     return number, value
 
 
-def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
+def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
     strange = [text for text in addresses if parse_ip_address(text) is None]
     for text in strange:
         yield RuleViolation(
@@ -454,7 +456,7 @@ def _check_ip_sans(role: Role, addresses: tuple[str, ...], source: str) -> Itera
             )
 
 
-def _check_uri_sans(role: Role, request: CertificateRequest) -> Iterator[RuleViolation]:
+def _find_uri_san_violations(role: Role, request: CertificateRequest) -> Iterator[RuleViolation]:
     if request.uris and not role.allowed_uri_sans:
         yield RuleViolation(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {request.source}",
@@ -475,7 +477,7 @@ def _check_uri_sans(role: Role, request: CertificateRequest) -> Iterator[RuleVio
             )
 
 
-def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViolation]:
+def _find_user_id_violations(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViolation]:
     if not user_ids:
         return
     globs = GlobIndex(map(str.lower, role.allowed_user_ids))
@@ -486,7 +488,7 @@ def _check_user_ids(role: Role, user_ids: tuple[str, ...]) -> Iterator[RuleViola
             )
 
 
-def _check_fixed_limits(
+def _find_fixed_limit_violations(
     request: CertificateRequest, candidate: ApprovedRequest, times: ValidityPeriod
 ) -> Iterator[RuleViolation]:
     """Check the limits that no role can lift: a valid period, the number of names and the common name's length."""

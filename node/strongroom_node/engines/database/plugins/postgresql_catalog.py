@@ -28,7 +28,7 @@ class CatalogUser:
     is_connection_user: bool
 
     @property
-    def is_unprivileged(self) -> bool:
+    def has_no_login_or_privileges(self) -> bool:
         """Return whether the user has no login, attributes, memberships or privileges beyond owning objects."""
         return not (self.can_log_in or self.attribute_resets or self.has_memberships or self.may_have_privileges)
 

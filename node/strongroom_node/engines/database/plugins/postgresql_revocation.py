@@ -78,7 +78,7 @@ class UserRevocation:
             raise StatementRejected("the connection's own user cannot be revoked through that connection")
         error = await self._revoke_access(before, as_grantor=False)
         users = await self._load_users()
-        if not all(user.is_unprivileged for user in users):
+        if not all(user.has_no_login_or_privileges for user in users):
             if error is not None:
                 await self._signal_sessions(users)  # their open transactions may hold the locks
             error = await self._revoke_access(users, as_grantor=True)
@@ -86,7 +86,7 @@ class UserRevocation:
         # A session keeps the role that it chose with SET ROLE, even after its user is dropped. A user that cannot log
         # in may have lost its memberships in an earlier attempt.
         unsafe = {user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in}
-        unsafe |= {user.oid for user in users if user.has_dependents or not user.is_unprivileged}
+        unsafe |= {user.oid for user in users if user.has_dependents or not user.has_no_login_or_privileges}
         unsafe |= {user.oid for user in users if ends_all_sessions or self._removals[user.name].ends_sessions}
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
         if others := [user.oid for user in users if user.oid not in unsafe]:
@@ -190,7 +190,7 @@ class UserRevocation:
                 return self._plan_reassignment(user, quote_sql(new_owner, '"'), is_inherited=is_inherited)
             _log.warning("objects not reassigned to an administrator", user=user.name, reassign_to=new_owner)
         prefix = f"revoked-{user.oid}-"
-        if user.name.startswith(prefix) or not user.is_unprivileged:
+        if user.name.startswith(prefix) or not user.has_no_login_or_privileges:
             return f"DROP ROLE {_quote_name(user)}"  # fails, with the server's list of what is left
         new_name = (prefix + user.name).encode()[:NAME_BYTES_MAX].decode(errors="ignore")
         _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
