@@ -37,15 +37,6 @@ CLI_VARIABLES = {
     "VAULT_TOKEN_PATH": "The file in which `login` stores the token; `~/.vault-token` by default.",
 }
 
-# The server never reads these settings, although `availability` does not list them.
-UNUSED_SETTINGS = (
-    "add_lease_metrics_namespace_labels",
-    "add_mount_point_rollback_metrics",
-    "cache_size",
-    "disable_replication_status_endpoints",
-    "log_requests_level",
-    "max_request_json_memory",
-)
 
 Reader = Callable[..., Any]
 TYPES: Mapping[Reader, str] = {
@@ -145,7 +136,6 @@ def format_default(read: Reader, default: Any) -> str:
 
 def format_settings(kind: type, ignored: tuple[str, ...] = (), variables: Mapping[str, str] | None = None) -> str:
     """Format the settings of a dataclass. `ignored` holds the name prefixes of those without effect."""
-    ignored += UNUSED_SETTINGS
     docstrings = read_field_docstrings(kind)
     settings = sorted((field for field in fields(kind) if field.metadata), key=lambda field: field.name)
     rows = []

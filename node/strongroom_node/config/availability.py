@@ -34,6 +34,7 @@ IGNORED_SETTINGS: Final = frozenset(
     {
         "administrative_namespace_path",
         "allow_unauthenticated_workflows",
+        "cache_size",
         "cluster_cipher_suites",
         "detect_deadlocks",
         "disable_cache",
@@ -51,6 +52,7 @@ IGNORED_SETTINGS: Final = frozenset(
         "imprecise_lease_role_tracking",
         "introspection_endpoint",
         "license_path",
+        "log_requests_level",
         "plugin_auto_download",
         "plugin_auto_register",
         "plugin_directory",
@@ -69,13 +71,23 @@ IGNORED_SETTINGS: Final = frozenset(
 
 LISTENER_PREFIXES: Final = (
     "chroot_namespace",
+    "disable_replication_status_endpoints",
+    "max_request_json_memory",
     "purpose",
     "redact_",
     "tls_acme_",
     "tls_prefer_server_cipher_suites",
     "x_forwarded_for_client_cert_",
 )
-TELEMETRY_PREFIXES: Final = ("circonus_", "dogstatsd_", "stackdriver_", "statsd_", "statsite_")
+TELEMETRY_PREFIXES: Final = (
+    "add_lease_metrics_namespace_labels",
+    "add_mount_point_rollback_metrics",
+    "circonus_",
+    "dogstatsd_",
+    "stackdriver_",
+    "statsd_",
+    "statsite_",
+)
 RAFT_PREFIXES: Final = (
     "autopilot_reconcile",
     "autopilot_redundancy",

@@ -447,3 +447,19 @@ def test_no_secret_shows_in_repr():
 def test_any_values_are_taken_or_refused(tree):
     with contextlib.suppress(ConfigInvalid):
         merged(json.dumps(tree))
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("cache_size", "cache_size = 1000"),
+        ("log_requests_level", 'log_requests_level = "debug"'),
+        ("add_mount_point_rollback_metrics", "telemetry { add_mount_point_rollback_metrics = true }"),
+        (
+            "max_request_json_memory",
+            'listener "tcp" { address = "127.0.0.1:9" tls_disable = true max_request_json_memory = 1 }',
+        ),
+    ],
+)
+def test_an_unused_setting_is_reported(name, text):
+    assert any(line.startswith(name) and "has no effect" in line for line in notices(BASE + text))
