@@ -7,7 +7,7 @@ from support.ui_sample import MARKED_SECRET
 
 LIST_ROUTES = """async () => {
   const { PAGES, isAvailable } = await import("/ui/pages/registry.js");
-  return PAGES.filter((page) => !page.whenSealed && isAvailable(page.id)).flatMap((page) =>
+  return PAGES.filter((page) => isAvailable(page.id)).flatMap((page) =>
     [page.path, ...(page.examples ?? [])].filter((route) => route !== undefined).map((route) => [page.id, route]));
 }"""
 READ_STORAGE = """async () => [

@@ -46,7 +46,7 @@ export async function send(request) {
     "X-Vault-Request": "true",
     "X-Vault-Token": request.token ?? token,
     "X-Vault-Namespace": currentRoute().query.namespace,
-    "Content-Type": body && (method === "PATCH" ? "application/merge-patch+json" : "application/json"),
+    "Content-Type": body && "application/json",
     Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
   };
   let response, text;

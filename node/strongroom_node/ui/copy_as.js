@@ -6,8 +6,8 @@
 
 import { formatURL } from "./api.js";
 
-const VERBS = { GET: "read", LIST: "list", POST: "write", PATCH: "patch", DELETE: "delete" };
-const CAPABILITIES = { GET: ["read"], LIST: ["list"], POST: ["update"], PATCH: ["patch"], DELETE: ["delete"] };
+const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete" };
+const CAPABILITIES = { GET: ["read"], LIST: ["list"], POST: ["update"], DELETE: ["delete"] };
 
 /** Quote a word for a POSIX shell. */
 export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
@@ -46,7 +46,6 @@ export function formatCurl(request, origin, namespace) {
   const { method, body, secrets } = request;
   const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
   if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
-  if (method === "PATCH") lines.push("--header 'Content-Type: application/merge-patch+json'");
   if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
   lines.push(quote(origin + formatURL(request)));
   if (body && Object.keys(body).length) {

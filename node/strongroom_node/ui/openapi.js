@@ -44,7 +44,6 @@ function describeEndpoint(document, mountPath, url, item) {
     canList: Boolean(list),
     canRead: Boolean(item.get) && !list?.required,
     canWrite: Boolean(item.post),
-    canPatch: Boolean(item.patch),
     canDelete: Boolean(item.delete),
     needsSudo: Boolean(item["x-vault-sudo"]),
     needsCreate: Boolean(item["x-vault-createSupported"]),

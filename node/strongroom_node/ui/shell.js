@@ -2,7 +2,7 @@
 
 import { getToken } from "./api.js";
 import { catalog, findMount, loadCatalog, refreshMounts } from "./catalog.js";
-import { Button, Icon, Notice, Standalone } from "./components/basics.js";
+import { Button, Icon } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer, openDialog } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
 import { maskAll } from "./components/secret_value.js";
@@ -62,9 +62,7 @@ export async function openShell(signal) {
 }
 
 async function openSealed(signal) {
-  const page = PAGES.find((each) => each.whenSealed);
-  const view = page ? await (await page.load()).default(createContext(signal))
-    : () => Standalone("Sealed", Notice("warning", "Unseal this node with: strongroom operator unseal"));
+  const view = (await import("./pages/unseal.js")).default(createContext(signal));
   return () => [view(), StatusRegion(), DialogLayer()];
 }
 

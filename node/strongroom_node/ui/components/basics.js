@@ -37,7 +37,6 @@ const ICONS = {
   close: "M6 6l12 12M18 6L6 18",
   menu: "M4 7h16M4 12h16M4 17h16",
   next: "M9 6l6 6-6 6",
-  check: "M5 13l4 4L19 7",
   ok: `${RING}M8 12l3 3 5-6`,
   info: `${RING}M12 11v5M12 8v.1`,
   help: `${RING}M9 10c0-4 6-4 6 0 0 2-3 2-3 4M12 17v.1`,

@@ -9,7 +9,7 @@ import { Button, Field, Icon, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { copyText } from "./status.js";
 
-const OPERATIONS = { GET: "read", LIST: "list", POST: "update", PATCH: "patch", DELETE: "delete" };
+const OPERATIONS = { GET: "read", LIST: "list", POST: "update", DELETE: "delete" };
 
 /**
  * Draw a page. `crumbs` are `[text, path]` pairs that together spell the CLI path. `requests` returns the requests
@@ -30,11 +30,11 @@ export function Page({ title, summary, badge, crumbs, actions, requests, tabs },
   ];
 }
 
-/** Split a path into crumbs. The first is `base`, such as the mount; `isPage` says which prefixes are links. */
-export function splitCrumbs(base, path, isPage = () => true) {
+/** Split a path into crumbs. The first is `base`, such as the mount. */
+export function splitCrumbs(base, path) {
   let prefix = base;
   const segments = path.slice(base.length).match(/[^/]+\/?|\//g) ?? [];
-  return [[base, base], ...segments.map((segment) => [segment, isPage((prefix += segment)) ? prefix : null])];
+  return [[base, base], ...segments.map((segment) => [segment, (prefix += segment)])];
 }
 
 function Breadcrumbs(crumbs) {

@@ -7,7 +7,6 @@
 //   menu       `{group, title, icon}` of the sidebar entry, shown if the token has `needs`: `[path, ...capabilities]`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
-//   whenSealed The page replaces the login while the node is sealed.
 //   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/ui_sample.py creates their data.
 
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
@@ -35,7 +34,6 @@ export const PAGES = [
     id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
     needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
   },
-  { id: "unseal", whenSealed: true, load: () => import("./unseal.js") },
   { id: "search", path: "sys/search", endpoint: "sys/search", load: () => import("./search.js"), examples: ["sys/search?text=db"] },
   {
     id: "denied", path: "sys/explain", endpoint: "sys/explain", menu: { group: "Access", title: "Explain access", icon: "help" },
@@ -93,5 +91,5 @@ export const listSecretTabs = (path) => listPermitted().filter((page) => page.se
 
 export function findPage(path) {
   const mount = findMount(path);
-  return PAGES.find((page) => !page.whenSealed && (page.path === path || page.matches?.(path, mount)) && exists(page));
+  return PAGES.find((page) => (page.path === path || page.matches?.(path, mount)) && exists(page));
 }
