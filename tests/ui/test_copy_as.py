@@ -82,3 +82,24 @@ def test_the_editors_of_policies_and_mounts_become_commands(tab, api, run):
     cli, _, rule = copy_as(tab)
     run(cli, api.create_token(rule))
     assert api.read(f"sys/policies/acl/{name}")["policy"] == text
+
+
+@pytest.mark.parametrize(
+    ("route", "ending"),
+    [
+        ("sys/leases/owners/-address=x", "lease owners -- -address=x"),
+        ("sys/policies/acl/-address=x", "policy read -- -address=x"),
+        ("sys/explain?path=-address=x", "policy explain read -- -address=x"),
+        ("sys/search?text=-address=x", "kv find -- -address=x"),
+        ("sys/explain?path=%03id%0D%1B[201~", "policy explain read '\ufffdid\ufffd\ufffd[201~'"),
+    ],
+)
+def test_a_link_cannot_add_a_flag_or_a_control_character_to_a_command(tab, route, ending):
+    tab.allow("status of 400")
+    tab.go(route)
+    assert copy_as(tab)[0] == f"strongroom {ending}"
+
+
+def test_a_link_cannot_add_shell_syntax_to_the_command_of_an_empty_list(tab):
+    tab.go("auth/approle/role/$(id)/secret-id/")
+    assert tab.page.inner_text("main pre") == "strongroom path-help 'auth/approle/role/$(id)/secret-id'"

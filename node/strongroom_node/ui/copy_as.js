@@ -9,8 +9,9 @@ import { formatURL } from "./api.js";
 const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete" };
 const CAPABILITIES = { GET: ["read"], LIST: ["list"], POST: ["update"], DELETE: ["delete"] };
 
-/** Quote a word for a POSIX shell. */
-export const quote = (word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+// Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes.
+const quote = (word) => /^[\w@%+=:,./-]+$/.test(word) ? word
+  : `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
 
 const isFilled = ([, value]) => value != null && value !== "";
 const formatDocument = (value) => `<<'EOF'\n${JSON.stringify(value, null, 2)}\nEOF`;
@@ -24,7 +25,7 @@ function mask(fields, secrets = []) {
 function formatArgument(name, value) {
   const isWordList = Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
   const text = isWordList ? value.join(",") : String(value);
-  const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|\n/.test(text) && /^[^-@=][^=]*$/.test(name);
+  const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
   return isPlain ? quote(`${name}=${text}`) : null;
 }
 
@@ -33,7 +34,9 @@ export function formatCLI(request, namespace) {
   const fields = request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
   const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
   const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
-  const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...words.map(quote)];
+  // The last word can come from a link. As a flag, such as -address, it would send the token to another server.
+  const safe = words.at(-1).startsWith("-") ? words.toSpliced(-1, 0, "--") : words;
+  const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...safe.map(quote)];
   const hidden = entries.filter(([name]) => secrets.includes(name));
   const rest = entries.map(([name, value]) =>
     secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value));

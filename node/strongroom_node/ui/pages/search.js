@@ -42,7 +42,7 @@ export default async function openSearch(page) {
     clearTimeout(timer);
     timer = setTimeout(search, TYPING_DELAY_MS);
   }
-  const requests = () => [{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", "--", typed] }];
+  const requests = () => [{ label: "Search", method: "POST", path: PATH, body: { text: typed }, cli: ["kv", "find", typed] }];
   const Nothing = () => Empty({ icon: "search", title: "No matches", text: "Only secrets that your token may read or list are searched." });
   const describe = ({ items, next, isBusy }) =>
     items.length ? `${next ? "At least " : ""}${pluralize(items.length, "secret")}` : isBusy && "Searching…";

@@ -5,6 +5,7 @@ import { Button, Icon } from "../../components/basics.js";
 import { GrantedPaths, loadGrantedPaths, openNameList } from "../../components/name_list.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Value } from "../../components/record.js";
+import { formatCLI } from "../../copy_as.js";
 import { formatLabel } from "../../format.js";
 import { fillTemplate, listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
@@ -97,7 +98,7 @@ export async function openList(page) {
     path, signal, columns, icon: "file",
     target: (name) => formatItemPath(endpoint.item, values, name),
     empty: () => Empty({ icon: mount.icon, title: "Nothing here yet", text: endpoint.item?.description, action: Create(""),
-      command: creator && `strongroom path-help ${createPath.replace(/\{(\w+)\}/g, "example")}` }),
+      command: creator && formatCLI({ cli: ["path-help", createPath.replace(/\{\w+\}/g, "example")] }) }),
   });
   const requests = () => [{ label: "List", method: "LIST", path, sudo: endpoint.needsSudo }];
   const title = formatTitle(endpoint, mount.path);

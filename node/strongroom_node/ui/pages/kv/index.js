@@ -4,7 +4,7 @@ import { loadCapabilities } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { GrantedPaths, loadGrantedPaths, openNameList } from "../../components/name_list.js";
 import { Empty, Failure, Page, splitCrumbs } from "../../components/page.js";
-import { quote } from "../../copy_as.js";
+import { formatCLI } from "../../copy_as.js";
 import { link } from "../../router.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { buildList, locate } from "./store.js";
@@ -24,7 +24,7 @@ async function openFolder({ mount, signal }, folder) {
   const probe = `${folder.api.data}new`;
   const can = await loadCapabilities([probe, folder.api.metadata, ...listMountPaths(mount)]);
   const Create = (kind) => can(probe, "create") && Button({ kind, icon: "plus", href: link(folder.path, { view: "edit" }) }, "Create secret");
-  const command = `strongroom ${mount.type === "cubbyhole" ? "write" : "kv put"} ${quote(`${folder.path}my-app`)} password=-`;
+  const command = `${formatCLI({ cli: [...(mount.type === "cubbyhole" ? ["write"] : ["kv", "put"]), `${folder.path}my-app`] })} password=-`;
   const empty = () => Empty({ icon: "key", title: "No secrets here yet", action: Create(""), command,
     text: "A secret is a set of keys and values. Slashes in its path create folders." });
   const names = can(folder.api.metadata, "list")
