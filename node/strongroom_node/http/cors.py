@@ -43,7 +43,9 @@ def evaluate_cors(
     allowed = settings["allowed_origins"]
     if "*" not in allowed and not any(origin.lower() == candidate.lower() for candidate in allowed):
         # Browsers also send Origin with the web UI's own requests, to which CORS does not apply.
-        if head.headers.get("Sec-Fetch-Site") == "same-origin" or origin == f"http://{head.headers.get('Host')}":
+        # They omit Sec-Fetch-Site only over plain HTTP. Over HTTPS, the same host with `http:` is another origin.
+        site = head.headers.get("Sec-Fetch-Site")
+        if site == "same-origin" or (site is None and origin == f"http://{head.headers.get('Host')}"):
             return None
         raise WireError(403, "origin not allowed")
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}

@@ -106,6 +106,14 @@ async def test_cors_does_not_reject_the_requests_of_the_ui_itself():
             assert (await client.ask(request)).status == status
 
 
+async def test_cors_compares_the_host_only_if_the_browser_does_not_name_the_site():
+    async with edge(ui=True, cors=CORSSettings(("https://portal.example",))) as node:
+        client = await node.connect()
+        for site, status in ((b"", 200), (b"Sec-Fetch-Site: cross-site\r\n", 403)):
+            request = b"GET /v1/a HTTP/1.1\r\nHost: vault.example\r\nOrigin: http://vault.example\r\n%b\r\n" % site
+            assert (await client.ask(request)).status == status
+
+
 async def test_a_client_may_prefer_200_to_404():
     async with running_node() as real, edge(real.core) as node:
         client = await node.connect()
