@@ -46,6 +46,16 @@ def test_a_policy_author_previews_saves_and_undoes_the_rule_for_another_token(ta
     assert user.send("GET", "secret/data/team/db")[0] == 403
 
 
+def test_an_entity_is_suggested_by_its_username(tab, api):
+    name = unique("bob")
+    api.write(f"auth/userpass/users/{name}", password="pw")
+    entity = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["entity_id"]
+    tab.go("sys/explain")
+    tab.page.get_by_label("Caller").select_option("entity_id")
+    expect(tab.page.get_by_label("Entity ID")).to_have_attribute("list", "aliases")
+    expect(tab.page.locator("#aliases option", has_text=name)).to_have_js_property("value", entity)
+
+
 def test_the_keyboard_searches_refines_and_opens_a_secret(tab, api):
     mount, word = api.mount("kv"), unique("needle")
     api.write_many([f"{mount}/{word}/{name}" for name in ["%3Cb%3E(x", *range(104)]], a="1")

@@ -1,6 +1,6 @@
 // Why a request is denied: the deciding rules, a rule that allows it, and a preview of a policy with that rule.
 
-import { loadCapabilities, read, write } from "../api.js";
+import { list, loadCapabilities, read, write } from "../api.js";
 import { Badge, Button, Field, Notice, Options } from "../components/basics.js";
 import { confirmAction } from "../components/dialog.js";
 import { TextDiff } from "../components/diff.js";
@@ -12,6 +12,8 @@ import { link } from "../router.js";
 import { offerRevert, requireUnchanged } from "../undo.js";
 
 const PATH = "sys/explain";
+const ALIASES = "identity/entity-alias/id/";
+const ALIASES_MAX = 1000;
 const POLICIES = "sys/policies/acl/";
 const OPERATIONS = ["read", "list", "scan", "write", "create", "update", "patch", "delete"];
 // By API field: the choice, the label of its value, and the CLI's flag.
@@ -101,18 +103,25 @@ function Result(state) {
   ];
 }
 
-function Form(state, hasSudo) {
+function Form(state, can) {
   const bind = (id, label, props, ...options) =>
     Field({ id, label, value: state[id], oninput: (event) => (state[id] = event.target.value), ...props }, options);
-  // Clear the value, which would otherwise show a token as text.
-  const oninput = (event) => Object.assign(state, { subject: event.target.value, value: "" });
+  async function oninput({ target: { value: subject } }) {
+    // Clear the value, which would otherwise show a token as text.
+    Object.assign(state, { subject, value: "" });
+    if (subject === "entity_id" && can(ALIASES, "list")) state.aliases = (await list(ALIASES, { limit: ALIASES_MAX })).key_info;
+  }
+  const aliases = state.subject === "entity_id" && state.aliases;
   return h("form", { class: "full", onsubmit: () => explain(state) },
     h("div", { class: "query" },
       bind("operation", "Operation", { tag: "select" }, Options(OPERATIONS)),
       bind("path", "API path", { class: "mono", required: true, placeholder: "secret/data/team/db" })),
-    hasSudo && h("div", { class: "query" },
-      bind("subject", "Caller", { tag: "select", oninput }, Options(Object.entries(SUBJECTS).map(([name, [text]]) => [name, text]))),
-      state.subject && bind("value", SUBJECTS[state.subject][1], { required: true, type: state.subject === "token" ? "password" : "text" })),
+    can(PATH, "update", "sudo") && h("div", { class: "query" },
+      bind("subject", "Caller", { tag: "select", oninput: reportErrors(oninput) }, Options(Object.entries(SUBJECTS).map(([name, [text]]) => [name, text]))),
+      state.subject && bind("value", SUBJECTS[state.subject][1], { required: true, type: state.subject === "token" ? "password" : "text",
+        list: aliases && "aliases", placeholder: aliases && "Type a username to find it" })),
+    aliases && h("datalist", { id: "aliases" },
+      Options(Object.values(aliases).map((alias) => [alias.canonical_id, `${alias.name} (${alias.mount_path})`]))),
     state.error?.status === 400 && Notice("danger", state.error.message),
     h("div", null, Button({ kind: "primary", type: "submit" }, "Explain")));
 }
@@ -120,9 +129,9 @@ function Form(state, hasSudo) {
 export default async function openDenied({ query, signal }) {
   const operation = OPERATIONS.includes(query.operation) ? query.operation : "read";
   const state = { signal, path: query.path ?? "", operation, subject: "", value: "" };
-  const [can] = await Promise.all([loadCapabilities([PATH]), state.path && explain(state)]);
+  const [can] = await Promise.all([loadCapabilities([PATH, ALIASES]), state.path && explain(state)]);
   const Outcome = () => state.result ? Result(state) : state.error ? state.error.status !== 400 && Failure(state.error)
     : Empty({ icon: "help", title: "Why is a request denied?", text: "Enter its path to see the deciding rule, and a rule that would allow it." });
   return () => Page({ title: "Explain access", summary: "Evaluate a request without sending it. To include its parameters, use the CLI.", requests: () => [buildRequest(state)] },
-    Form(state, can(PATH, "update", "sudo")), h("div", { class: "stack", "aria-live": "polite" }, Outcome()));
+    Form(state, can), h("div", { class: "stack", "aria-live": "polite" }, Outcome()));
 }
