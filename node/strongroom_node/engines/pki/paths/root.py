@@ -35,7 +35,7 @@ from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, DistinguishedN
 from strongroom_node.engines.pki.x509.template import CertificateTemplate
 from strongroom_node.sdk.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -214,7 +214,15 @@ _NEW_KEY: Final[dict[str, Field]] = {
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
-_ROOT: Final[dict[str, Field]] = {**_NEW_KEY, "issuer_name": Text("Name of the issuer.", common=True)}
+_ROOT: Final[dict[str, Field]] = {
+    **_NEW_KEY,
+    "ttl": Duration(
+        "TTL of the CA, up to the mount's max lease TTL. It must outlast the certificates that it issues, "
+        "so the default, the mount's default lease TTL, is usually too short.",
+        common=True,
+    ),
+    "issuer_name": Text("Name of the issuer.", common=True),
+}
 _CSR: Final[dict[str, Field]] = {
     **_NEW_KEY,
     "add_basic_constraints": Bool("Whether to add CA basic constraints to the CSR, which some signing CAs require."),
