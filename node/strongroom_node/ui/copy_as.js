@@ -6,8 +6,8 @@
 
 import { formatURL } from "./api.js";
 
-const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete" };
-const CAPABILITIES = { GET: ["read"], LIST: ["list"], POST: ["update"], DELETE: ["delete"] };
+export const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete" };
+export const OPERATIONS = { ...VERBS, POST: "update" };
 
 // Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes.
 const quote = (word) => /^[\w@%+=:,./-]+$/.test(word) ? word
@@ -58,7 +58,7 @@ export function formatCurl(request, origin, namespace) {
   return lines.join(" \\\n  ");
 }
 
-export function formatPolicy({ method, path, capabilities = CAPABILITIES[method], sudo }) {
+export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo }) {
   const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
   const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
   return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;

@@ -1,6 +1,6 @@
 // The parts of a page: its header with breadcrumbs and "Copy as", sections, and the empty and failed states.
 
-import { formatCLI, formatCurl, formatPolicy } from "../copy_as.js";
+import { formatCLI, formatCurl, formatPolicy, OPERATIONS, VERBS } from "../copy_as.js";
 import { formatRelative, formatTime } from "../format.js";
 import { isAvailable } from "../pages/registry.js";
 import { h } from "../render.js";
@@ -8,8 +8,6 @@ import { currentRoute, link, reload } from "../router.js";
 import { Button, Field, Icon, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { copyText } from "./status.js";
-
-const OPERATIONS = { GET: "read", LIST: "list", POST: "update", DELETE: "delete" };
 
 /**
  * Draw a page. `crumbs` are `[text, path]` pairs that together spell the CLI path. `requests` returns the requests
@@ -84,7 +82,7 @@ export const Empty = ({ icon = "box", title, text, action, command }) => h("div"
 /** Draw a link to the explanation of a denied request, if the server can explain it. */
 export function WhyDenied({ status, request }) {
   if (status !== 403 || !request || !isAvailable("denied")) return null;
-  const query = { path: request.path, operation: request.method === "POST" ? "write" : OPERATIONS[request.method] };
+  const query = { path: request.path, operation: VERBS[request.method] };
   return h("a", { href: link("sys/explain", query) }, "Why was this denied?");
 }
 

@@ -7,12 +7,12 @@ import { Failure, Page, Section } from "../../components/page.js";
 import { Result } from "../../components/record.js";
 import { maskAll } from "../../components/secret_value.js";
 import { announce } from "../../components/status.js";
+import { OPERATIONS } from "../../copy_as.js";
 import { fillTemplate } from "../../openapi.js";
 import { h } from "../../render.js";
 import { navigate } from "../../router.js";
 import { buildCrumbs, formatTitle, isAllowed, listSecrets } from "./common.js";
 
-const CAPABILITIES = { GET: "read", POST: "update", DELETE: "delete" };
 // Vault's names for operations that destroy something or cannot be reverted.
 const IRREVERSIBLE = /\b(revoke|destroy|trim|tidy(?!-)|merge|batch-delete|rotate-root|replace)\b/;
 
@@ -33,7 +33,7 @@ export async function openAction(page) {
   }
   const can = await loadCapabilities([path]);
   const methods = listMethods(endpoint);
-  const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, CAPABILITIES[method]));
+  const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, OPERATIONS[method]));
   if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
   const state = { response: null, count: 0 };
   const operations = allowed.map((method) => createOperation(page, method, open, state));

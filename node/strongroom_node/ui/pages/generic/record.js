@@ -1,6 +1,6 @@
 // The page of an item, of settings, or of a view: its values, and what can be done with it.
 
-import { loadCapabilities, read, remove, send, write } from "../../api.js";
+import { loadCapabilities, read, remove, write } from "../../api.js";
 import { Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
@@ -95,7 +95,7 @@ async function confirmDeletion({ endpoint, values, mount }, { path, name, data, 
   const parent = endpoint.list ? `${fillTemplate(endpoint.list.template, values)}/` : mount.path;
   const isReversible = canCreate && isRestorable(endpoint, data, related);
   async function run() {
-    if (!isReversible) return send({ method: "DELETE", path }).then(() => announce(`Deleted ${name}.`));
+    if (!isReversible) return remove(path).then(() => announce(`Deleted ${name}.`));
     const readValues = async () => pickWritable(await readRecord(endpoint, path), endpoint.fields);
     const before = await readValues();
     await remove(path);
