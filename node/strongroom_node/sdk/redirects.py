@@ -16,6 +16,7 @@ def is_redirect(registered: str, asked: str) -> bool:
     return (
         _is_loopback(one.hostname)
         and "@" not in two.netloc
+        and "\\" not in two.netloc  # a browser ends the host there; `urlsplit` may find a loopback address behind it
         and (one.scheme, one.hostname, one.path, one.query, one.fragment)
         == (two.scheme, two.hostname, two.path, two.query, two.fragment)
     )

@@ -23,3 +23,8 @@ from strongroom_node.sdk.redirects import is_redirect
 )
 def test_where_users_are_sent(registered, asked, is_same):
     assert is_redirect(registered, asked) is is_same
+
+
+def test_a_backslash_cannot_hide_another_host():
+    assert not is_redirect("http://[::1]/callback", "http://example.com\\[::1]/callback")
+    assert not is_redirect("http://[::1]/callback", "http://[::1]\\example.com/callback")
