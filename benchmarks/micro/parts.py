@@ -168,7 +168,7 @@ async def _(place: Place) -> Work:
         for number in range(1000):
             index.set_due(tx, f"kv/creds/{number}", 0.0, place.node.now() + 1e6 + number)
     await tx.commit()
-    return lambda: index.page(100)
+    return lambda: index.list_due(100)
 
 
 @case("pipeline: read a secret, without HTTP")

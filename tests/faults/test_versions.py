@@ -111,4 +111,4 @@ def test_the_first_release_refuses_a_snapshot_that_it_might_misread(
     finally:
         other.close()
     assert status == 400
-    assert b"a newer version" in said
+    assert b"a newer one" in said  # the old release's text
