@@ -21,6 +21,7 @@ CHART ?=
 W ?=
 DRILL_TESTS ?=
 AGENT_TESTS ?=
+CONFORMANCE_TESTS ?=
 
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
@@ -126,10 +127,10 @@ try-install: $(READY) ## Install the wheel and the repository URL elsewhere, and
 tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py
 
-# The scenarios mostly wait for TTLs to expire, so they run on more workers than there are cores.
+# Many scenarios wait for TTLs to expire, so they run on more workers than there are cores.
 .PHONY: conformance
 conformance: $(READY) ## Replay the recorded responses (needs ../shared/conformance, or SHARED=directory)
-	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
+	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs -k "$(CONFORMANCE_TESTS)" $(ARGS) tests/compat/test_conformance.py
 
 .PHONY: interop
 interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vault, Kubernetes, databases (needs micromamba)

@@ -130,6 +130,7 @@ def test_a_changed_challenge_is_refused_by_both(at: int, change: int) -> None:
         challenger.verify_proof(bytes(changed), proof, NEW, 101.0)
 
 
+@pytest.mark.integration
 @given(st.binary(max_size=2000), st.binary(max_size=64))
 @settings(max_examples=60)
 def test_garbage_is_refused(challenge: bytes, proof: bytes) -> None:

@@ -72,6 +72,7 @@ def pinned():
     return {name: shape for name, *shape in rows}
 
 
+@pytest.mark.integration
 def test_pinned_fields_keep_their_names_and_order(shapes, pinned):
     changed = {name: shapes.get(name) for name, shape in pinned.items() if shapes.get(name, [])[: len(shape)] != shape}
     assert not changed, 'rename a field with msgspec.field(name="old"), and add new fields last'

@@ -70,6 +70,7 @@ def commands(node=COMMANDS, before=()):
             yield from commands(entry.children, (*before, name))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("file", sorted(RUNBOOKS.glob("*.md")), ids=lambda file: file.stem)
 def test_what_a_runbook_says_to_type_and_to_look_for_is_there(file):
     """Commands, events of the log, and links."""

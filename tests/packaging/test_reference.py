@@ -2,9 +2,12 @@
 
 import re
 
+import pytest
+
 from docs.generate import REFERENCE, build_pages
 
 
+@pytest.mark.integration
 def test_generated_pages_are_current() -> None:
     outdated = [path.name for path, text in build_pages().items() if path.read_text(encoding="utf-8") != text]
     assert not outdated, "run `make docs`"

@@ -49,6 +49,7 @@ def shown(path: Path) -> str:
     return path.relative_to(PROJECT).as_posix()
 
 
+@pytest.mark.integration
 def test_no_module_is_long() -> None:
     lengths = {shown(path): len(path.read_text().splitlines()) for _, path in modules()}
     assert not {name: lines for name, lines in lengths.items() if lines > LINES_MAX}
@@ -71,6 +72,7 @@ def test_no_package_is_crowded() -> None:
     assert not {package: size for package, size in crowded.items() if Path(package).name not in FLAT_PACKAGES}
 
 
+@pytest.mark.integration
 def test_source_uses_the_technical_terms() -> None:
     found = [
         f"{shown(path)}:{number}"

@@ -70,6 +70,7 @@ def test_trusted_by_file_folder_and_bytes(vault: FakeVault, ca_file: str) -> Non
         assert ask(vault, tls_server_name=NAME, **trust) == {"a": "b"}
 
 
+@pytest.mark.integration
 def test_unknown_authority(vault: FakeVault) -> None:
     with pytest.raises(ConnectionFailed, match="x509: certificate signed by unknown authority") as failed:
         ask(vault, tls_server_name=NAME, retries_max=2)

@@ -118,6 +118,7 @@ async def test_an_answer_comes_back(active: Active, standby: ForwardSender) -> N
     assert 4 < active.seen[0].patience_seconds <= 5
 
 
+@pytest.mark.integration
 async def test_requests_share_a_connection_and_do_not_wait_for_each_other(
     active: Active, standby: ForwardSender
 ) -> None:

@@ -417,6 +417,7 @@ async def test_who_hears_no_leader_cannot_know_who_is_a_member(server) -> None:
     await stranger.end()
 
 
+@pytest.mark.integration
 async def test_a_node_that_does_not_greet_or_calls_too_often(server, monkeypatch) -> None:
     monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 0.2)
     listening, _ = server

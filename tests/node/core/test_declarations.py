@@ -79,6 +79,7 @@ async def test_head_needs_the_capability_to_read():
             assert (await client.ask(sent, is_head=True)).status == status
 
 
+@pytest.mark.integration
 async def test_head_stands_in_the_documents():
     async with client_of(*PATHS) as client:
         document = (await client.get("/v1/sys/internal/specs/openapi", ROOT)).json

@@ -145,6 +145,7 @@ async def test_another_name_is_no_way_around(node, guarded):
     assert node.core.parts.identity.mfa.view.walk("secret") == []
 
 
+@pytest.mark.integration
 async def test_secrets_are_merged_by_choice_only(node, guarded):
     method, app = guarded
     ann = (await with_header(node, f"phone:{app.passcode()}")).entity_id

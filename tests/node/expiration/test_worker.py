@@ -127,6 +127,7 @@ async def test_stale_entries_are_forgotten(harness):
     assert len(harness.index.list_due(10)) == 2
 
 
+@pytest.mark.integration
 async def test_it_wakes_when_an_earlier_end_is_registered(harness):
     _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()

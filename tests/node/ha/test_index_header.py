@@ -46,6 +46,7 @@ def test_anything_else_is_refused(value: str) -> None:
         parse_required_index({INDEX_HEADER: value}, lambda: CLUSTER)
 
 
+@pytest.mark.integration
 @given(st.integers(0, 90), st.integers(1, 255))
 def test_a_changed_value_is_refused(at: int, flip: int) -> None:
     raw = bytearray(base64.b64decode(format_index_header(CLUSTER, 1234567)))

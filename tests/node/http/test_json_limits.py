@@ -67,6 +67,7 @@ def test_counts_what_a_loop_over_all_marks_counts(document, depth, strings, entr
         assert refuses(body, limits) == is_too_much(body, limits)
 
 
+@pytest.mark.integration
 def test_too_many_escapes():
     assert refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX + 1) + b'"}', JSONLimits())
     assert not refuses(b'{"a":"' + b"\\n" * (ESCAPES_MAX - 1) + b'"}', JSONLimits())

@@ -55,6 +55,7 @@ def test_selectors(selector, value):
     assert render_template(path, None, PATH_MARKS) is None
 
 
+@pytest.mark.integration
 @given(st.text(max_size=12))
 def test_a_name_never_widens_a_path(name):
     filled = render_template("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_MARKS)

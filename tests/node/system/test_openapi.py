@@ -90,6 +90,7 @@ def test_bodies_are_named_and_there(documents):
         assert "policy" in schemas["PoliciesWriteAclPolicyRequest"]["properties"]
 
 
+@pytest.mark.integration
 def test_what_is_answered_before_routing_is_described_too(documents):
     described = {path.removeprefix("/") for path in documents[0]["paths"]}
     assert local.CEREMONY_PATHS | local.STATUS_HANDLERS.keys() <= described

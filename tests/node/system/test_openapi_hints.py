@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from support.node import running_node
 
 from strongroom_node.auth import registry as auth_registry
@@ -18,6 +19,7 @@ async def read_document(node, token="root", **query):
     return json.loads((await node.ask("read", "sys/internal/specs/openapi", token, **query)).raw.body)
 
 
+@pytest.mark.integration
 async def test_a_document_can_describe_one_visible_mount():
     async with running_node() as node:
         await node.ask("update", "sys/mounts/team/transit", type="transit")

@@ -8,6 +8,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.seals.registry import create_seal
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("operation", "path"), [("read", "init"), ("update", "init"), ("delete", "init"), ("update", "update")]
 )

@@ -109,6 +109,7 @@ async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch)
     assert visible_total > 1000
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("limit", [1, 2, 3])
 async def test_pages_and_cursors_do_not_depend_on_hidden_secrets(node, limit):
     await node.policy("app", 'path "secret/data/+/open" { capabilities = ["read"] }')

@@ -153,6 +153,7 @@ def test_a_bad_snapshot_fails_with_its_reason(verify, sample, name):
     assert message in verdict.error
 
 
+@pytest.mark.integration
 def test_orphaned_data_and_a_half_disabled_mount_are_not_faults(verify, sample):
     def disable_halfway(editor):
         editor.change_mount(f"{MARKER}/", tainted=True)
@@ -199,6 +200,7 @@ def test_a_full_disk_is_inconclusive(verify, sample, monkeypatch, is_predicted):
     assert (verdict.code, verdict.result, verdict.reason) == (2, "not_verified", "disk_full")
 
 
+@pytest.mark.integration
 def test_key_shares_open_the_snapshot(verify, shamir):
     first, second, third = shamir.shares
     assert verify(shamir.archive, "-unseal-keys", stdin=f"\ufeff{third}\r\n\r\n{first}\r\n").result == "good"
@@ -221,6 +223,7 @@ def test_boot_reads_through_the_engines(verify, sample):
     assert verdict.boot_reads >= 1 + 2 * 3
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("part", "message"), [("/config", 'a mount of type "kv"'), (f"acl/{MARKER}", "a policy")])
 def test_only_boot_notices_a_record_that_its_owner_cannot_decode(verify, sample, part, message):
     def spoil(editor):

@@ -190,6 +190,7 @@ def test_a_leader_whose_disk_is_nearly_full_finishes_what_is_on_its_way() -> Non
     assert first.machine.applied_index == second.machine.applied_index
 
 
+@pytest.mark.integration
 def test_a_leader_that_nobody_can_replace_stays_for_the_reads() -> None:
     world = calm()
     first = elected(world)
@@ -254,6 +255,7 @@ def test_when_too_many_followers_are_full_the_leader_says_so_and_stays() -> None
     assert leader(world) is first
 
 
+@pytest.mark.integration
 def test_a_full_follower_does_not_hold_the_others_up_and_catches_up() -> None:
     world = calm()
     first = elected(world)
@@ -368,6 +370,7 @@ def test_a_term_that_cannot_be_saved_is_not_entered_but_leading_ends() -> None:
     world.check()
 
 
+@pytest.mark.integration
 def test_a_snapshot_waits_for_space_without_being_sent_all_the_time() -> None:
     world = calm(trailing=5)
     first = elected(world)

@@ -253,6 +253,7 @@ def test_one_node_that_cannot_keep_it_gets_the_state_in_the_end() -> None:
     assert registers(full) == ARCHIVE
 
 
+@pytest.mark.integration
 def test_what_was_staged_for_nothing_is_thrown_away(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(coordinator, "STAGED_TTL_SECONDS", 20.0)
     world = calm()

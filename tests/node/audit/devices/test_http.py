@@ -12,6 +12,8 @@ from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def collector():

@@ -46,6 +46,7 @@ async def test_the_authority_decides(authority, ask, server):
     assert server.asked[-1].headers["Content-Type"] == "application/ocsp-request"
 
 
+@pytest.mark.integration
 async def test_answers_that_prove_nothing(authority, ask):
     ann, bob = authority.issue("ann"), authority.issue("bob")
     other = Authority("Root")

@@ -39,6 +39,7 @@ async def test_a_role_that_changes_while_the_provider_is_asked_lets_nobody_in(is
     assert (await issued.login(provider.sign())).token.policies == ("fewer",)
 
 
+@pytest.mark.integration
 async def test_keys_change_in_mid_flight(issued, provider):
     old = provider.sign()
     await issued.login(old)

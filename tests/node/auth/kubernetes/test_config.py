@@ -8,6 +8,7 @@ from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX, build_base_url
 from strongroom_node.sdk.errors import BadRequest
 
 
+@pytest.mark.integration
 async def test_the_reviewers_token_is_never_shown(mount):
     given = {"kubernetes_host": "https://k.test:6443", "token_reviewer_jwt": "s3cret", "pem_keys": [public_pem()]}
     await mount.request("update", "config", given)

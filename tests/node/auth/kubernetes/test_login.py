@@ -71,6 +71,7 @@ async def test_the_old_form_of_tokens(mount, cluster):
     assert (await login(mount, token)).metadata["service_account_secret_name"] == "web-token-x"
 
 
+@pytest.mark.integration
 async def test_what_the_cluster_does_not_confirm_is_refused(mount, cluster):
     """Without keys nobody looks at the signature here, so every claim may be a lie."""
     await refused(mount, cluster.token(key="other cluster"))

@@ -54,6 +54,7 @@ async def test_a_wrong_password_and_an_unknown_user_look_the_same(users, monkeyp
     assert len(work) == 4, "each of them cost one comparison"
 
 
+@pytest.mark.integration
 def test_the_hash_of_nobody_costs_what_a_users_hash_costs():
     assert DUMMY_HASH.startswith(b"$2b$%02d$" % COST)
     assert not bcrypt.checkpw(b"", DUMMY_HASH)
@@ -138,6 +139,7 @@ async def test_a_user_who_goes_while_their_hash_is_taken_anew_does_not_get_in(us
         await attempt
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("cost", [4, 5, 7])
 async def test_a_hash_that_was_taken_over_costs_what_others_do(users, monkeypatch, cost):
     """How long a wrong password takes must not tell who exists; a dearer hash tells until the first right login."""

@@ -91,6 +91,7 @@ def test_authors_are_stored_once_and_leave_with_their_versions():
     ]
 
 
+@pytest.mark.integration
 def test_the_largest_record_fits_and_loses_only_its_oldest_authors():
     config = Config(max_versions=VERSIONS_MAX)
     custom = {f"{number:0128}": "x" * 512 for number in range(64)}

@@ -134,6 +134,7 @@ async def test_skid_sets_the_key_identifier_and_cross_signing_keeps_it(authority
     assert extension_of(crossed, x509.NameConstraints) == CONSTRAINTS
 
 
+@pytest.mark.integration
 async def test_a_root_gets_its_key_usage_and_pss(pki):
     fields = {"common_name": "my_root", "use_pss": True, "key_usage": ["DigitalSignature", "Typo"]}
     response = await pki.request("update", "root/generate/internal", fields)

@@ -146,6 +146,7 @@ async def test_a_role_does_not_inherit_every_host_from_one_of_its_name(ssh, role
     assert await ssh.request("read", "config/zeroaddress") is None
 
 
+@pytest.mark.integration
 async def test_other_requests_have_their_turn_while_many_roles_are_looked_at(ssh):
     for number in range(100):
         blocks = ",".join(f"10.{number}.{block}.0/24" for block in range(50))

@@ -155,6 +155,7 @@ async def test_what_is_no_key_of_ours_is_refused(ssh, role):
         await refused(ssh, "not a supported public key", public_key=text)
 
 
+@pytest.mark.integration
 async def test_sizes_of_keys(ssh, role):
     texts = {
         "rsa": keypair.encode_public_key(rsa.generate_private_key(65537, 2048).public_key()),
@@ -202,6 +203,7 @@ async def test_many_names_cost_little_however_many_a_role_allows(ssh, role):
     assert found.longest < 0.05
 
 
+@pytest.mark.integration
 async def test_rsa_works_off_the_event_loop(ssh):
     await ssh.request("update", "config/ca", {"key_bits": 2048})
     await ssh.request("update", "roles/r", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*"})

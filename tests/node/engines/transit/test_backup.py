@@ -220,6 +220,7 @@ async def test_numbers_that_are_no_key(transit, kind, name, value):
     assert await transit.refusal("update", "restore/x", backup=text_of(document))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["N", "E", "D"])
 async def test_rsa_numbers_that_do_not_belong_together(transit, name):
     await transit.key(type="rsa-2048", **OPEN)

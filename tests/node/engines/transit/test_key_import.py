@@ -86,6 +86,7 @@ async def test_a_wrapped_key_is_the_key(transit, wrap, name, algorithm):
     assert not made["imported_key_allow_rotation"]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("kind", "secret"),
     [
@@ -283,6 +284,7 @@ async def test_public_halves_that_cannot_be(transit, fields, told):
     assert told in await transit.refusal("update", "keys/k/import", **fields)
 
 
+@pytest.mark.integration
 async def test_both_halves_must_belong_together(transit, wrap):
     other = rsa.generate_private_key(65537, 2048)
     fields = {"type": "rsa-2048", "ciphertext": wrap(der(RSA))}

@@ -8,6 +8,8 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from support.transit import b64
 
+pytestmark = pytest.mark.integration
+
 PKCS1 = {"padding_scheme": "pkcs1v15"}
 OAEP = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
 

@@ -65,6 +65,7 @@ async def test_jws_is_r_and_s_in_a_row(transit, kind):
     assert not await is_valid(transit, f"vault:v1:{text[:-4]}", marshaling_algorithm="jws")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("scheme", ["pss", "pkcs1v15"])
 @pytest.mark.parametrize("name", HASHES)
 async def test_others_verify_what_rsa_keys_sign(transit, scheme, name):
@@ -77,6 +78,7 @@ async def test_others_verify_what_rsa_keys_sign(transit, scheme, name):
     (await public_key(transit)).verify(raw, b"hello", pad, algorithm)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("given", "length"),
     [("auto", 222), ("AUTO", 222), ("0", 222), ("hash", 32), ("-1", 32), ("20", 20), (5, 5), ("222", 222)],
@@ -92,6 +94,7 @@ async def test_salt_lengths(transit, given, length):
     assert not await is_valid(transit, signature, salt_length=21)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("fields", "told"),
     [
@@ -118,6 +121,7 @@ async def test_what_rsa_keys_do_not_sign(transit, fields, told):
     assert told in await transit.refusal("update", "sign/k", **{"input": INPUT, **fields})
 
 
+@pytest.mark.integration
 async def test_rsa_without_a_digest_info(transit):
     await transit.key(type="rsa-2048")
     fields = {"hash_algorithm": "none", "prehashed": True, "signature_algorithm": "pkcs1v15"}

@@ -85,6 +85,7 @@ async def test_a_client_authority_is_taken_up_and_the_old_one_dropped(tmp_path, 
         assert [await is_served(one) for one in (ours, theirs, None)] == [False, True, False]
 
 
+@pytest.mark.integration
 async def test_a_client_may_say_goodbye_with_its_request(tmp_path, authority):
     """Once the listener has read that, TLS takes no answer any more."""
     write(authority.issue_cert("localhost"), tmp_path)
@@ -153,6 +154,7 @@ def test_a_foreign_context_is_refused(tmp_path):
         load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), settings(tmp_path))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("line_end", [b"\r", b"\r\n"])
 async def test_pem_files_may_have_any_line_endings(tmp_path, authority, line_end):
     write(authority.issue_cert("localhost"), tmp_path)

@@ -48,6 +48,7 @@ def tls_client(context):
     return {"ssl": context, "server_hostname": "localhost"}
 
 
+@pytest.mark.integration
 async def test_tls(authority, tls):
     async with edge(tls=tls) as node:
         client = await node.connect(**tls_client(trusting(authority)))
@@ -60,6 +61,7 @@ async def test_tls(authority, tls):
         assert await client.is_closed()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("low", "high", "offered", "agreed"),
     [
@@ -173,6 +175,7 @@ def test_ciphers(tls):
     assert offered == {"ECDHE-ECDSA-AES256-GCM-SHA384"}
 
 
+@pytest.mark.integration
 async def test_half_close_under_tls(authority, tls):
     async with edge(tls=tls) as node:
         client = await node.connect(**tls_client(trusting(authority)))
@@ -351,6 +354,7 @@ async def test_without_the_protocol_its_header_is_nonsense():
         assert not node.core.requests
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("header", [V1, v2(), b""])
 async def test_tls_in_the_same_packet(authority, tls, header):
     async with edge(proxy_protocol=ALWAYS, tls=tls) as node:

@@ -62,6 +62,7 @@ def test_what_is_refused(data):
         parse(**data)
 
 
+@pytest.mark.integration
 def test_tls():
     authority = trustme.CA()
     issued = authority.issue_cert("client.example")

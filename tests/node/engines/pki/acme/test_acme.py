@@ -299,6 +299,7 @@ async def test_an_end_in_the_role_gives_nobody_more_than_the_longest_time(acme):
     assert (await certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
 
 
+@pytest.mark.integration
 async def test_certificates_last_90_days_at_most_by_default(acme, client, monkeypatch):
     day, now = 24 * 3600, acme.engine.now()
     assert (await acme.body("read", "config/acme"))["max_ttl"] == 90 * day
@@ -384,6 +385,7 @@ async def test_challenge_ip_ranges_restrict_validation(acme, client):
         await acme.request("update", "config/acme", {"challenge_excluded_ip_ranges": "nonsense"})
 
 
+@pytest.mark.integration
 async def test_only_open_orders_are_limited(client, monkeypatch):
     monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 2)
     for _ in range(3):

@@ -304,6 +304,7 @@ async def test_a_certificate_stands_in_the_index_as_it_can_be_read(authority):
     assert len(keys) == 5
 
 
+@pytest.mark.integration
 async def test_an_rsa_issuer_signs_with_known_hashes_only(pki):
     await pki.request("update", "root/generate/internal", {"common_name": "RSA", "ttl": "700h"})
     sent = {"csr": csr(), "ttl": "1h", "signature_bits": 100}
