@@ -99,7 +99,8 @@ dev: $(RUNS) ## Start an in-memory dev server on 127.0.0.1:8200, with the root t
 
 .PHONY: quick
 quick: $(READY) ## Run the in-process tests (about a minute on two cores)
-	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) $(TESTS)
+	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) \
+	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
 test: $(READY) ## Run the unit, property and integration tests (about twelve minutes on two cores)
@@ -186,7 +187,7 @@ database-full: $(READY) ## Run the database engine's tests at full scale: rotati
 
 .PHONY: ui
 ui: $(READY) ## Test the web UI in a browser (needs Chromium)
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/ui
+	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/ui
 
 .PHONY: ui-full
 ui-full: $(READY) ## The same with every engine, policy, change and colour scheme
