@@ -12,7 +12,7 @@ from pathlib import Path
 
 RESULTS = Path(__file__).with_name("results")
 
-READ_US, WRITE_US, LOGIN_US = 112, 387, 63_000
+READ_US, WRITE_US, LOGIN_US = 287, 796, 86_000
 """Processor time of all nodes together; a read or write through any of three nodes, a login with a password."""
 
 MIXED = 1.4
@@ -21,7 +21,7 @@ MIXED = 1.4
 BUSY = 0.5
 """The share of a core that is planned for, since load comes in waves."""
 
-WRITES_MAX = 4500
+WRITES_MAX = 2800
 """A second, in one cluster: one process orders them."""
 
 SECRET_BYTES, VERSION_BYTES = 860, 500

@@ -17,6 +17,20 @@ from benchmarks.progress import Progress
 AGENTS = 10
 WRITES = 20
 CHANGES = 500
+METHOD = (
+    f"On three nodes with TLS: one agent through {CHANGES} changes, then {AGENTS} agents on standbys through {WRITES}."
+)
+LABELS = {
+    "first_file_seconds": "first file, s",
+    "first_file_cpu_seconds": "first file, s of CPU",
+    "first_file_half_core_seconds": "first file with half a core (estimated as wall time plus CPU time), s",
+    "private_mib": "private memory, MiB",
+    "resident_mib": "resident memory, MiB",
+    "change_median_seconds": "from a write to the file, median s",
+    "change_p99_seconds": "from a write to the file, p99 s",
+    "lease_revoked_seconds": "new credentials after a lease is revoked, s",
+    "token_revoked_seconds": "new credentials after the token is revoked, s",
+}
 TARGETS = {
     "first_file_half_core_seconds": 3.0,
     "private_mib": 35.0,
@@ -117,12 +131,5 @@ def main(arguments: Sequence[str]) -> int:
         row |= measure_changes(app, standbys)
         progress.step("revocations")
         row |= measure_revocations(app, standbys[0])
-    row = {name: round(value, 2) for name, value in row.items()}
-    missed = [f"{name} is {row[name]}, target {target}" for name, target in TARGETS.items() if row[name] > target]
-    print("\n".join(f"{name} {value}" for name, value in row.items()))
-    print("missed targets: " + "; ".join(missed) if missed else "all targets were met")
-    if not options.no_write:
-        results.write(
-            "agent", machine, {"agents": AGENTS, "writes": WRITES, "changes": CHANGES}, row=row, missed=missed
-        )
-    return 0
+    figures = [(label, row[name], TARGETS.get(name, 0)) for name, label in LABELS.items()]
+    return report_figures("agent", "The agent", METHOD, machine, figures, write=not options.no_write)

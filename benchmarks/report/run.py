@@ -16,6 +16,7 @@ HTML = PROJECT / "run" / "performance.html"
 
 INTRODUCTION = (
     "`make bench-report` generates this page from the results of one commit. "
+    "On a shared virtual machine, single figures vary widely between runs; ratios vary less. "
     "Run a command with `PYTHONPATH=tests` and the Python of `.venv`. "
     "[benchmarks/README.md](../benchmarks/README.md) describes the method and the targets."
 )

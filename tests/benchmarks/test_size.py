@@ -21,5 +21,5 @@ def test_more_load_needs_no_less():
         assert after.disk_bytes >= before.disk_bytes
         assert after.memory_bytes >= before.memory_bytes
         before = after
-    assert need(Load(writes=10_000)).clusters == 3
+    assert need(Load(writes=10_000)).clusters == 4
     assert need(Load(secrets=1_000_000)).disk_bytes > 2400 * MIB
