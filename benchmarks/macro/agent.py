@@ -12,6 +12,7 @@ from support.agents import Application, add_leased_secret, agent_process
 from support.tls_cluster import TLSCluster, running_tls_cluster
 
 from benchmarks import processes, results
+from benchmarks.figures import report_figures
 from benchmarks.progress import Progress
 
 AGENTS = 10

@@ -68,7 +68,7 @@ async def list_hits(proxy):
         (("PUT", "/agent/v1/cache-clear", {"type": "request_path", "value": "/v1/db"}), {"parent", "child"}),
         (("PUT", "/agent/v1/cache-clear", {"type": "token_accessor", "value": "child-a"}), {"parent", "lease"}),
     ],
-    ids=str,
+    ids=lambda value: str(sorted(value) if isinstance(value, set) else value),
 )
 async def test_a_revocation_evicts_what_it_revokes(proxy, upstream, request_, survivors):
     assert not await list_hits(proxy)
