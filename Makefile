@@ -98,7 +98,7 @@ dev: $(RUNS) ## Start an in-memory dev server on 127.0.0.1:8200, with the root t
 ##@ Tests
 
 .PHONY: quick
-quick: $(READY) ## Run the in-process tests (about a minute on two cores)
+quick: $(READY) ## Run the in-process tests (a minute and a half on two cores)
 	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) \
 	  tests/storage tests/cluster tests/node tests/client
 
