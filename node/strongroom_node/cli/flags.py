@@ -204,3 +204,19 @@ def _parse_integer(flag: Flag, name: str, text: str) -> int:
     else:
         return int(text)
     raise UsageFailed(f'invalid value "{text}" for flag -{name}: strconv.{function}: parsing "{text}": {reason}')
+
+
+LOG_FLAGS: Final = (
+    Flag("log-file", "A file to log to, in addition to standard error."),
+    Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
+    Flag(
+        "log-level",
+        "The least severe messages to log.",
+        variable="LOG_LEVEL",
+        choices=("trace", "debug", "info", "warn", "error"),
+    ),
+    Flag("log-rotate-bytes", "Rotate the log file after this many bytes.", kind="int"),
+    Flag("log-rotate-duration", "Rotate the log file after this duration.", kind="duration"),
+    Flag("log-rotate-max-files", "Number of rotated log files to retain.", kind="int"),
+)
+"""The logging flags of the server, the agent and the proxy."""

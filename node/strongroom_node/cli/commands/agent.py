@@ -7,7 +7,7 @@ from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.flags import LOG_FLAGS, Flag
 from strongroom_node.cli.http_flags import build_client_settings
 
 if TYPE_CHECKING:
@@ -17,17 +17,7 @@ FLAGS: Final = (
     Flag("check", "Report every error in the configuration and its templates, and start nothing.", kind="bool"),
     Flag("config", "A configuration file, or a directory of .hcl and .json files. May be repeated.", kind="strings"),
     Flag("exit-after-auth", "Exit with 0 once every sink and template is written.", kind="bool"),
-    Flag("log-file", "A file to log to, in addition to standard error."),
-    Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
-    Flag(
-        "log-level",
-        "The least severe messages to log.",
-        variable="LOG_LEVEL",
-        choices=("trace", "debug", "info", "warn", "error"),
-    ),
-    Flag("log-rotate-bytes", "Rotate the log file at this size.", kind="int"),
-    Flag("log-rotate-duration", "Rotate the log file at this age.", kind="duration"),
-    Flag("log-rotate-max-files", "The number of rotated log files to keep.", kind="int"),
+    *LOG_FLAGS,
 )
 
 

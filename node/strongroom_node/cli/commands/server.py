@@ -10,7 +10,7 @@ from strongroom_client.environment import variable
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
-from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.flags import LOG_FLAGS, Flag
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 
 _DEV: Final = "Dev Options"
@@ -86,17 +86,7 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
         ),
         Flag("exit-on-core-shutdown", "Exit when the core shuts down, which is always the case.", kind="bool"),
         Flag("experiment", "An experiment to enable; there are none.", kind="strings", variable="EXPERIMENTS"),
-        Flag("log-file", "The file to log to."),
-        Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
-        Flag(
-            "log-level",
-            "The least severe messages to log.",
-            variable="LOG_LEVEL",
-            choices=("trace", "debug", "info", "warn", "error"),
-        ),
-        Flag("log-rotate-bytes", "Rotate the log file after this many bytes.", kind="int"),
-        Flag("log-rotate-duration", "Rotate the log file after this duration.", kind="duration"),
-        Flag("log-rotate-max-files", "Number of rotated log files to retain.", kind="int"),
+        *LOG_FLAGS,
         Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', placeholder="ignored"),
         Flag("recovery", "Start in recovery mode: only sys/raw, with a recovery token.", kind="bool"),
         Flag("dev", "Start a development server.", kind="bool", section=_DEV),
