@@ -5,9 +5,9 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.data import load_config
 from strongroom_node.engines.kv.engine import CONFIG, KVEngine
 from strongroom_node.engines.kv.metadata import parse_max_versions
+from strongroom_node.engines.kv.store import load_config
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.fields import Bool, Int, SignedDuration

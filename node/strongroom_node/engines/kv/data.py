@@ -8,8 +8,6 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import Author, identify_author
 from strongroom_node.engines.kv.body import extract_v2_body, validate_secret_json
 from strongroom_node.engines.kv.engine import (
-    CONFIG,
-    METADATA,
     VERSIONS,
     KVEngine,
     build_data_key,
@@ -23,6 +21,7 @@ from strongroom_node.engines.kv.engine import (
 )
 from strongroom_node.engines.kv.merge_patch import merge_patch
 from strongroom_node.engines.kv.record import Config, SecretMetadata, SecretVersion
+from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
@@ -31,7 +30,6 @@ from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
-_CONFIG_DEFAULT = Config()
 _CAS = Int()
 
 
@@ -91,26 +89,20 @@ def check_cas(config: Config, secret: SecretMetadata | None, cas: int | None) ->
         raise BadRequest("check-and-set parameter did not match the current version")
 
 
-def load_config(tx: Transaction) -> Config:
-    """Read the mount's configuration within a transaction."""
-    return tx.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
-
-
-def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
-    """Read a secret's record within a transaction."""
-    return tx.get_checked(METADATA + path, record.decode_secret)
-
-
 def add_and_trim_versions(
-    tx: Transaction, path: str, config: Config, secret: SecretMetadata | None, body: bytes, now: int, author: Author
+    engine: KVEngine,
+    tx: Transaction,
+    path: str,
+    config: Config,
+    secret: SecretMetadata | None,
+    body: bytes,
+    author: Author,
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
-    before = secret or new_secret(now)
-    after, trimmed = record.add_version(config, before, now, author)
-    tx.put(build_data_key(after, after.current), body)
-    tx.put_checked(METADATA + path, record.encode(after), record.decode_secret, after)
-    for number in trimmed:
-        tx.delete(build_data_key(after, number))
+    now = engine.now()
+    after, trimmed = record.add_version(config, secret or new_secret(now), now, author)
+    erased_keys = [build_data_key(after, number) for number in trimmed]
+    store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys)
     return after
 
 
@@ -120,11 +112,11 @@ def _describe_latest_version(secret: SecretMetadata) -> dict[str, Any]:
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
     """Add a version. Raises BadRequest if check-and-set fails."""
-    path, body, cas, now = require_write_path(request), extract_v2_body(request), parse_cas(request), engine.now()
+    path, body, cas = require_write_path(request), extract_v2_body(request), parse_cas(request)
     with engine.view.transaction() as tx:
         config, secret = load_config(tx), load_secret(tx, path)
         check_cas(config, secret, cas)
-        secret = add_and_trim_versions(tx, path, config, secret, body, now, identify_author(request))
+        secret = add_and_trim_versions(engine, tx, path, config, secret, body, identify_author(request))
     await tx.commit()
     return Response(data=_describe_latest_version(secret))
 
@@ -142,9 +134,8 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         before = tx.get(build_data_key(secret, secret.current))
         if before is None:
             raise NotFound
-        secret = add_and_trim_versions(
-            tx, path, config, secret, validate_secret_json(merge_patch(before, change)), now, identify_author(request)
-        )
+        body = validate_secret_json(merge_patch(before, change))
+        secret = add_and_trim_versions(engine, tx, path, config, secret, body, identify_author(request))
     await tx.commit()
     return Response(data=_describe_latest_version(secret))
 
@@ -159,7 +150,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         if secret is not None:
             changed = record.delete_versions(secret, {secret.current}, now, identify_author(request))
             if changed is not secret:
-                tx.put(METADATA + path, record.encode(changed))
+                store_secret(engine, tx, path, changed)
     await tx.commit()
     return None
 

@@ -6,13 +6,12 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.kv import custom_metadata, record
-from strongroom_node.engines.kv.data import load_config, load_secret, reject_bare_prefix
+from strongroom_node.engines.kv import custom_metadata
+from strongroom_node.engines.kv.data import reject_bare_prefix
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
     METADATA,
     KVEngine,
-    build_data_key,
     build_v2_record_key,
     new_secret,
     rebuild_empty_response,
@@ -21,6 +20,7 @@ from strongroom_node.engines.kv.engine import (
     secret_exists,
 )
 from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
+from strongroom_node.engines.kv.store import list_data_keys, load_config, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
@@ -73,7 +73,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
         return None
     with engine.view.transaction() as tx:
         config, before = load_config(tx), load_secret(tx, path) or new_secret(now)
-        tx.put(METADATA + path, record.encode(msgspec.structs.replace(before, **changes)))
+        store_secret(engine, tx, path, msgspec.structs.replace(before, **changes))
     await tx.commit()
     return _build_write_response(changes, config.cas_required)
 
@@ -92,7 +92,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         custom = _patch_custom_metadata(request, before)
         after = msgspec.structs.replace(before, **changes, custom=custom)
         if after != before:
-            tx.put(METADATA + path, record.encode(after))
+            store_secret(engine, tx, path, after)
     await tx.commit()
     return _build_write_response(changes, config.cas_required)
 
@@ -128,9 +128,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            tx.delete(METADATA + path)
-            for number in range(secret.first_version, secret.current + 1):
-                tx.delete(build_data_key(secret, number))
+            store_secret(engine, tx, path, None, erased_keys=list_data_keys(secret))
     await tx.commit()
     return None
 

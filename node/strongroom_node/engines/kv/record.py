@@ -94,6 +94,10 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         at = number - self.current + len(self.versions) - 1
         return self.versions[at] if 0 <= at < len(self.versions) else None
 
+    def list_stored_versions(self) -> list[int]:
+        """Return the numbers of the versions that have data: all that are not destroyed."""
+        return [number for number, version in enumerate(self.versions, self.first_version) if not version.destroyed]
+
     def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:
         """Describe a version for the response to a data read or write."""
         return {

@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, Handler, KVEngine, build_data_key, new_secret
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, Handler, KVEngine, new_secret
 from strongroom_node.engines.kv.record import SecretVersion
+from strongroom_node.engines.kv.store import store_secret
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -51,15 +51,15 @@ async def finish_upgrade(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_
             if waited or time.monotonic() > deadline:
                 raise BadRequest(_UPGRADING)
             with engine.view.transaction() as tx:
-                done = upgrade_batch(tx, engine.now())
+                done = upgrade_batch(engine, tx)
             await tx.commit()
             waited = done == 0  # all remaining secrets are in flight in another request
         engine.is_upgraded = True
 
 
-def upgrade_batch(tx: Transaction, now: int) -> int:
+def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
     """Upgrade the next batch of secrets in one transaction, and return their number."""
-    paths = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX)
+    paths, now = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX), engine.now()
     done = size = 0
     for path in paths:
         body = tx.get(UNVERSIONED + path)
@@ -68,8 +68,7 @@ def upgrade_batch(tx: Transaction, now: int) -> int:
         if body is None or tx.get(METADATA + path) is not None:
             continue
         secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(SecretVersion(now),))
-        tx.put(METADATA + path, record.encode(secret))
-        tx.put(build_data_key(secret, 1), body)
+        store_secret(engine, tx, path, secret, bodies=((1, body),))
         size += len(body)
         if size > BATCH_BYTES_MAX:
             break

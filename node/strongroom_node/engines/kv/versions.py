@@ -4,14 +4,13 @@ from typing import Final
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import identify_author
-from strongroom_node.engines.kv.data import load_config, load_secret
 from strongroom_node.engines.kv.engine import (
-    METADATA,
     KVEngine,
     build_data_key,
     rebuild_empty_response,
     require_write_path,
 )
+from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Int, StringList, Text
@@ -51,7 +50,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         if secret is not None:
             changed = record.delete_versions(secret, numbers, now, identify_author(request))
             if changed is not secret:
-                tx.put(METADATA + path, record.encode(changed))
+                store_secret(engine, tx, path, changed)
     await tx.commit()
     return None
 
@@ -70,7 +69,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
                 load_config(tx), secret, numbers, now, identify_author(request, "undelete")
             )
             if changed is not secret:
-                tx.put(METADATA + path, record.encode(changed))
+                store_secret(engine, tx, path, changed)
     await tx.commit()
     return None
 
@@ -81,11 +80,8 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None and (changed := record.destroy_versions(secret, numbers)) is not secret:
-            tx.put(METADATA + path, record.encode(changed))
-            for number in sorted(numbers):
-                version = changed.get_version(number)
-                if version is not None and version.destroyed:
-                    tx.delete(build_data_key(changed, number))
+            erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in numbers]
+            store_secret(engine, tx, path, changed, erased_keys=erased_keys)
     await tx.commit()
     return None
 
