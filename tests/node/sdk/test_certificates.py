@@ -9,7 +9,6 @@ from support.certificates import Authority, unknown
 from support.mounted import Clock, Mounted, a_mount, open_memory
 
 from strongroom_node.auth.aws import ENGINE as AWS
-from strongroom_node.auth.jwt.jws import load_pem_key
 from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.engines.database.plugins.tls import build_client_context
@@ -17,6 +16,7 @@ from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.certificates import encode_pem, read_certificates
 from strongroom_node.sdk.encoding import encode_base64
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt.jws import load_pem_key
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.web import create_tls_context
 

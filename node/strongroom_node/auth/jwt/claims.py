@@ -1,94 +1,50 @@
 """Validate a JWT's claims against a role and map them to a login. No I/O and no state."""
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Mapping
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.jwt.claims import (
+    LEEWAY_SECONDS,
+    SKEW_SECONDS,
+    Claims,
+    ExpectedClaims,
+    Leeways,
+    build_validation_error,
+    check_registered_claims,
+    read_time_claim,
+)
 from strongroom_node.sdk.login import Login
-
-LEEWAY_SECONDS: Final = 150.0
-"""Default validity of a token without `exp` (counted from its start) or without a start (counted back from `exp`)."""
-SKEW_SECONDS: Final = 60.0
-"""Default allowance for clock skew."""
-
-Claims = Mapping[str, Any]
-
-
-class ExpectedClaims(NamedTuple):
-    """The required issuer, subject and audiences. An empty issuer or subject is not checked."""
-
-    issuer: str = ""
-    subject: str = ""
-    audiences: Sequence[str] = ()
 
 
 def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: float) -> None:
-    """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
-    if expected.issuer and claims.get("iss") != expected.issuer:
-        raise _build_validation_error("invalid issuer (iss) claim")
-    if expected.subject and claims.get("sub") != expected.subject:
-        raise _build_validation_error("invalid subject (sub) claim")
-    audiences = read_audiences(claims)
-    if expected.audiences and not set(audiences) & set(expected.audiences):
-        raise _build_validation_error(
-            "invalid audience (aud) claim: audience claim does not match any expected audience"
-        )
-    if audiences and not expected.audiences:
-        raise BadRequest("audience claim found in JWT but no audiences bound to the role")
-    _check_times(claims, role, now)
-
-
-def read_audiences(claims: Claims) -> list[str]:
-    """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
-    audiences = claims.get("aud", [])
-    listed = [audiences] if isinstance(audiences, str) else audiences
-    if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
-        raise _build_validation_error("invalid audience (aud) claim")
-    return listed
-
-
-def _check_times(claims: Claims, role: Role, now: float) -> None:
-    issued, begins, ends = (_read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
-    if not (issued or begins or ends):
-        raise _build_validation_error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    ends = ends or max(issued, begins) + _resolve_leeway(role.expiration_leeway, LEEWAY_SECONDS)
-    begins = begins or issued or ends - _resolve_leeway(role.not_before_leeway, LEEWAY_SECONDS)
-    skew = _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS)
-    if now + skew < begins:
-        raise _build_validation_error("invalid not before (nbf) claim: token not yet valid")
-    if now - skew > ends:
-        raise _build_validation_error("invalid expiration time (exp) claim: token is expired")
-    if now + skew < issued:
-        raise _build_validation_error("invalid issued at (iat) claim: token issued in the future")
+    """Raise BadRequest unless the token is valid within the role's leeways and has the expected claims."""
+    check_registered_claims(claims, expected, now, _resolve_leeways(role))
 
 
 def check_auth_age(claims: Claims, role: Role, now: float) -> None:
     """Raise BadRequest if the role sets `max_age` and `auth_time` is older than that, or missing."""
-    proved = _read_time_claim(claims, "auth_time")
-    if role.max_age and now - proved > role.max_age + _resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS):
-        raise _build_validation_error("the user must reauthenticate with the provider (auth_time)")
+    proved = read_time_claim(claims, "auth_time")
+    if role.max_age and now - proved > role.max_age + _resolve_leeways(role).clock_skew:
+        raise build_validation_error("the user must reauthenticate with the provider (auth_time)")
 
 
-def _read_time_claim(claims: Claims, name: str) -> float:
-    """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
-    value = claims.get(name, 0)
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
-        raise _build_validation_error(f"invalid {name} claim")
-    return float(value)
+def _resolve_leeways(role: Role) -> Leeways:
+    return Leeways(
+        expiration=_resolve_leeway(role.expiration_leeway, LEEWAY_SECONDS),
+        not_before=_resolve_leeway(role.not_before_leeway, LEEWAY_SECONDS),
+        clock_skew=_resolve_leeway(role.clock_skew_leeway, SKEW_SECONDS),
+    )
 
 
 def _resolve_leeway(configured: float, default: float) -> float:
     """Return the effective leeway: 0 selects the default, and a negative value disables the leeway."""
     return max(configured, 0.0) if configured else default
-
-
-def _build_validation_error(reason: str) -> BadRequest:
-    return BadRequest(f"error validating token: {reason}")
 
 
 def find_claim(claims: Claims, name: str) -> Any:

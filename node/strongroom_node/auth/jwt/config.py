@@ -8,11 +8,11 @@ import structlog
 
 from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings, sign_assertion
-from strongroom_node.auth.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text
+from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

@@ -1,22 +1,20 @@
 """A jwt or oidc mount: its configuration, its roles and its cached provider data."""
 
 import asyncio
-from collections.abc import Sequence
-from itertools import product
 from typing import Any, Final
 
 import msgspec
-from joserfc.jwk import Key
 
-from strongroom_node.auth.jwt.claims import Claims
 from strongroom_node.auth.jwt.entra import EntraDirectory, EntraSettings
 from strongroom_node.auth.jwt.google import GoogleDirectory, GoogleSettings
-from strongroom_node.auth.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
 from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
-from strongroom_node.auth.jwt.provider_cache import ProviderCache
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt.claims import Claims
+from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
+from strongroom_node.sdk.jwt.key_sets import KeySet, verify_with_key_sets, verify_with_keys
+from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.login import require_unchanged
 from strongroom_node.sdk.names import is_name
 from strongroom_node.sdk.request import Request
@@ -24,8 +22,6 @@ from strongroom_node.sdk.web import WebFailed
 
 EXCHANGES_MAX: Final = 16
 """Maximum number of concurrent code exchanges, so that forged codes cannot make this node flood the provider."""
-_KEYS_PER_YIELD: Final = 10
-"""Number of keys tried before yielding to other requests. Each signature check takes up to 0.2 ms."""
 
 
 class TokenIssuer:
@@ -39,7 +35,7 @@ class TokenIssuer:
         self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
         self.exchanges = asyncio.Semaphore(EXCHANGES_MAX)
         self._fixed = tuple(load_pem_key(text) for text in config.jwt_validation_pubkeys)
-        self._key_sets: list[ProviderCache[tuple[Key, ...]]] = [
+        self._key_sets: list[KeySet] = [
             ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)
             for source in config.split_by_key_set()
         ]
@@ -48,26 +44,12 @@ class TokenIssuer:
         self._google = GoogleDirectory(settings, engine.system) if isinstance(settings, GoogleSettings) else None
 
     async def verify_token(self, text: str, default: tuple[str, ...] = ALGORITHMS) -> dict[str, Any]:
-        """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed.
-
-        Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
-        unreachable key set does not block the tokens of the others.
-        """
+        """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed."""
         token = SignedToken(text)
         algorithms = self.config.jwt_supported_algs or default
-        if (claims := await _verify_with_keys(token, self._fixed, algorithms)) is not None:
+        if (claims := await verify_with_keys(token, self._fixed, algorithms)) is not None:
             return claims
-        key_sets = sorted(self._key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
-        failure = None
-        for may_refresh, key_set in product((False, True), key_sets):
-            try:
-                keys = await (key_set.get(token.has_known_key_id) if may_refresh else key_set.get())
-            except UpstreamFailed as error:
-                failure = error
-                continue
-            if (claims := await _verify_with_keys(token, keys, algorithms)) is not None:
-                return claims
-        raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
+        return await verify_with_key_sets(token, self._key_sets, algorithms)
 
     async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
         """Add user data from the provider's directory to the claims, for `bound_claims`.
@@ -90,18 +72,6 @@ def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | No
         return msgspec.convert(config.provider_config, EntraSettings, strict=False)
     if config.provider == "gsuite":
         return msgspec.convert(config.provider_config, GoogleSettings, strict=False)
-    return None
-
-
-async def _verify_with_keys(
-    token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]
-) -> dict[str, Any] | None:
-    """Return a token's claims if one of the keys verifies its signature, else None."""
-    for at in range(0, len(keys), _KEYS_PER_YIELD):
-        claims = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
-        if claims is not None:
-            return claims
-        await asyncio.sleep(0)
     return None
 
 

@@ -11,9 +11,10 @@ from urllib.parse import quote, urlsplit
 
 import msgspec
 
-from strongroom_node.auth.jwt.claims import Claims, find_claim, with_claim
-from strongroom_node.auth.jwt.provider import request_json
+from strongroom_node.auth.jwt.claims import find_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
+from strongroom_node.sdk.jwt.claims import Claims
+from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.web import WebFailed
 
 GRAPH_URLS: Final = {

@@ -16,10 +16,11 @@ from joserfc import jwt
 from joserfc.errors import JoseError
 from joserfc.jwk import RSAKey
 
-from strongroom_node.auth.jwt.claims import Claims, read_user_claim, with_claim
-from strongroom_node.auth.jwt.provider import request_json
-from strongroom_node.auth.jwt.provider_cache import ProviderCache
+from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
+from strongroom_node.sdk.jwt.claims import Claims
+from strongroom_node.sdk.jwt.provider import request_json
+from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebFailed
 

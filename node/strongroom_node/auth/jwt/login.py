@@ -1,10 +1,10 @@
 """JWT login and token renewal."""
 
 from strongroom_node.auth.jwt import claims
-from strongroom_node.auth.jwt.claims import ExpectedClaims
 from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.jwt.claims import ExpectedClaims
 from strongroom_node.sdk.login import Renewal
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

@@ -12,13 +12,13 @@ from urllib.parse import urlencode
 import structlog
 
 from strongroom_node.auth.jwt import claims, state
-from strongroom_node.auth.jwt.claims import Claims, ExpectedClaims
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.encoding import encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.redirects import is_redirect
 from strongroom_node.sdk.request import Request
@@ -170,7 +170,7 @@ async def _verify_id_token(
     client, now = issuer.config.oidc_client_id, engine.system.now()
     metadata = await issuer.metadata.get()
     claims.validate_claims(id_claims, ExpectedClaims(metadata.issuer, role.bound_subject, (client,)), role, now)
-    if role.bound_audiences and not set(role.bound_audiences) & set(claims.read_audiences(id_claims)):
+    if role.bound_audiences and not set(role.bound_audiences) & set(read_audiences(id_claims)):
         raise BadRequest(f"{UNVERIFIED} The audience does not match any of the role's bound audiences.")
     if id_claims.get("azp", client) != client:
         raise BadRequest(f"{UNVERIFIED} The token was issued to another client.")

@@ -1,23 +1,19 @@
 """Requests to an OIDC provider: discovery, JWKS, code exchange and UserInfo."""
 
-import re
 import ssl
 from base64 import b64encode
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 import msgspec
 from joserfc.jwk import Key
 
-from strongroom_node.auth.jwt.jws import parse_jwks
 from strongroom_node.auth.jwt.record import Config
-from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
+from strongroom_node.sdk.jwt.jws import parse_jwks
+from strongroom_node.sdk.jwt.provider import request_json
+from strongroom_node.sdk.web import WebFailed, create_tls_context
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
-_OK: Final = 200
-_ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
-
-T = TypeVar("T")
 
 
 class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,34 +98,3 @@ class ProviderClient:
         return await request_json(
             method, url, object, named_by=self._document, headers=headers, body=body, tls=self.tls
         )
-
-
-async def request_json(
-    method: str,
-    url: str,
-    kind: type[T],
-    *,
-    named_by: str = "",
-    headers: dict[str, str] | None = None,
-    body: bytes | None = None,
-    tls: ssl.SSLContext | None = None,
-) -> T:
-    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
-    response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
-    if response.status != _OK:
-        raise WebFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
-    try:
-        return msgspec.convert(response.json(), kind)
-    except msgspec.ValidationError:
-        raise WebFailed("the provider's response has an unexpected shape") from None
-
-
-def _format_error_code(body: bytes) -> str:
-    """Return the provider's error code as a message suffix, or "". No other part of its response is echoed."""
-    try:
-        code = msgspec.json.decode(body, type=dict[str, Any]).get("error")
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return ""
-    if isinstance(code, dict):  # Microsoft Graph has a `code`, Google's APIs a `status`
-        code = code.get("status") or code.get("code")
-    return f" ({code})" if isinstance(code, str) and _ERROR_CODE.fullmatch(code) else ""

@@ -3,9 +3,9 @@
 import pytest
 
 from strongroom_node.auth.jwt import claims
-from strongroom_node.auth.jwt.claims import ExpectedClaims
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt.claims import ExpectedClaims
 
 NOW = 1_700_000_000
 SAID = {

@@ -6,8 +6,8 @@ import pytest
 
 from strongroom_node.auth.jwt import ENGINE
 from strongroom_node.auth.jwt.engine import TokenIssuer
-from strongroom_node.auth.jwt.provider_cache import CACHE_TTL_SECONDS, REFRESH_INTERVAL_SECONDS_MIN
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.jwt.provider_cache import CACHE_TTL_SECONDS, REFRESH_INTERVAL_SECONDS_MIN
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 

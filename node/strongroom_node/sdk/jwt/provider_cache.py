@@ -37,8 +37,8 @@ class ProviderCache(Generic[T]):
     async def get(self, is_enough: Callable[[T], bool] = lambda _: True) -> T:
         """Return the response, refreshing it first if it is stale or fails `is_enough`.
 
-        The refresh is skipped if one was attempted within PAUSE_SECONDS. Raises UpstreamFailed if there is no response,
-        or only one older than KEPT_SECONDS.
+        The refresh is skipped if one was attempted within REFRESH_INTERVAL_SECONDS_MIN. Raises UpstreamFailed if there
+        is no response, or only one older than STALE_SECONDS_MAX.
         """
         cached = self._get_usable_response()
         lacks = cached is None or not is_enough(cached)

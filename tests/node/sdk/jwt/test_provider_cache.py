@@ -5,13 +5,13 @@ import asyncio
 import pytest
 from support.mounted import Clock
 
-from strongroom_node.auth.jwt.provider_cache import (
+from strongroom_node.sdk.errors import UpstreamFailed
+from strongroom_node.sdk.jwt.provider_cache import (
     CACHE_TTL_SECONDS,
     REFRESH_INTERVAL_SECONDS_MIN,
     STALE_SECONDS_MAX,
     ProviderCache,
 )
-from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.web import WebFailed
 
 

@@ -1,0 +1,87 @@
+"""Validate the registered claims of a JWT (RFC 7519, section 4.1): issuer, subject, audience and times. No I/O."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.sdk.errors import BadRequest
+
+LEEWAY_SECONDS: Final = 150.0
+"""Default validity of a token without `exp` (counted from its start) or without a start (counted back from `exp`)."""
+SKEW_SECONDS: Final = 60.0
+"""Default allowance for clock skew."""
+
+Claims = Mapping[str, Any]
+
+
+class ExpectedClaims(NamedTuple):
+    """The required issuer, subject and audiences. An empty issuer or subject is not checked."""
+
+    issuer: str = ""
+    subject: str = ""
+    audiences: Sequence[str] = ()
+
+
+class Leeways(NamedTuple):
+    """The seconds of validity that a token without `exp` or without a start has, and the allowed clock skew."""
+
+    expiration: float = LEEWAY_SECONDS
+    not_before: float = LEEWAY_SECONDS
+    clock_skew: float = SKEW_SECONDS
+
+
+_DEFAULT_LEEWAYS: Final = Leeways()
+
+
+def check_registered_claims(
+    claims: Claims, expected: ExpectedClaims, now: float, leeways: Leeways = _DEFAULT_LEEWAYS
+) -> None:
+    """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
+    if expected.issuer and claims.get("iss") != expected.issuer:
+        raise build_validation_error("invalid issuer (iss) claim")
+    if expected.subject and claims.get("sub") != expected.subject:
+        raise build_validation_error("invalid subject (sub) claim")
+    audiences = read_audiences(claims)
+    if expected.audiences and not set(audiences) & set(expected.audiences):
+        raise build_validation_error(
+            "invalid audience (aud) claim: audience claim does not match any expected audience"
+        )
+    if audiences and not expected.audiences:
+        raise BadRequest("audience claim found in JWT but no audiences bound to the role")
+    _check_times(claims, leeways, now)
+
+
+def read_audiences(claims: Claims) -> list[str]:
+    """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
+    audiences = claims.get("aud", [])
+    listed = [audiences] if isinstance(audiences, str) else audiences
+    if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
+        raise build_validation_error("invalid audience (aud) claim")
+    return listed
+
+
+def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:
+    issued, begins, ends = (read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
+    if not (issued or begins or ends):
+        raise build_validation_error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
+    ends = ends or max(issued, begins) + leeways.expiration
+    begins = begins or issued or ends - leeways.not_before
+    skew = leeways.clock_skew
+    if now + skew < begins:
+        raise build_validation_error("invalid not before (nbf) claim: token not yet valid")
+    if now - skew > ends:
+        raise build_validation_error("invalid expiration time (exp) claim: token is expired")
+    if now + skew < issued:
+        raise build_validation_error("invalid issued at (iat) claim: token issued in the future")
+
+
+def read_time_claim(claims: Claims, name: str) -> float:
+    """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
+    value = claims.get(name, 0)
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
+        raise build_validation_error(f"invalid {name} claim")
+    return float(value)
+
+
+def build_validation_error(reason: str) -> BadRequest:
+    """Build the error for an invalid token, with the prefix that Vault uses."""
+    return BadRequest(f"error validating token: {reason}")

@@ -1,0 +1,49 @@
+"""Verify a token's signature with the cached key sets of its possible issuers."""
+
+import asyncio
+from collections.abc import Sequence
+from itertools import product
+from typing import Any, Final
+
+from joserfc.jwk import Key
+
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.jwt.jws import SignedToken
+from strongroom_node.sdk.jwt.provider_cache import ProviderCache
+
+_KEYS_PER_YIELD: Final = 10
+"""Number of keys tried before yielding to other requests. Each signature check takes up to 0.2 ms."""
+
+KeySet = ProviderCache[tuple[Key, ...]]
+"""An issuer's signing keys, such as the result of `parse_jwks`."""
+
+
+async def verify_with_key_sets(
+    token: SignedToken, key_sets: Sequence[KeySet], algorithms: Sequence[str]
+) -> dict[str, Any]:
+    """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed.
+
+    Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
+    unreachable key set does not block the tokens of the others.
+    """
+    ordered = sorted(key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
+    failure = None
+    for may_refresh, key_set in product((False, True), ordered):
+        try:
+            keys = await (key_set.get(token.has_known_key_id) if may_refresh else key_set.get())
+        except UpstreamFailed as error:
+            failure = error
+            continue
+        if (claims := await verify_with_keys(token, keys, algorithms)) is not None:
+            return claims
+    raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
+
+
+async def verify_with_keys(token: SignedToken, keys: Sequence[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
+    """Return a token's claims if one of the keys verifies its signature, else None."""
+    for at in range(0, len(keys), _KEYS_PER_YIELD):
+        claims = token.verify_claims(keys[at : at + _KEYS_PER_YIELD], algorithms)
+        if claims is not None:
+            return claims
+        await asyncio.sleep(0)
+    return None

@@ -1,0 +1,45 @@
+"""Request a JSON document from an identity provider, such as its discovery document or key set."""
+
+import re
+import ssl
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from strongroom_node.sdk.web import WebFailed, send_request
+
+_OK: Final = 200
+_ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
+
+T = TypeVar("T")
+
+
+async def request_json(
+    method: str,
+    url: str,
+    kind: type[T],
+    *,
+    named_by: str = "",
+    headers: dict[str, str] | None = None,
+    body: bytes | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> T:
+    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
+    response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
+    if response.status != _OK:
+        raise WebFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
+    try:
+        return msgspec.convert(response.json(), kind)
+    except msgspec.ValidationError:
+        raise WebFailed("the provider's response has an unexpected shape") from None
+
+
+def _format_error_code(body: bytes) -> str:
+    """Return the provider's error code as a message suffix, or "". No other part of its response is echoed."""
+    try:
+        code = msgspec.json.decode(body, type=dict[str, Any]).get("error")
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return ""
+    if isinstance(code, dict):  # Microsoft Graph has a `code`, Google's APIs a `status`
+        code = code.get("status") or code.get("code")
+    return f" ({code})" if isinstance(code, str) and _ERROR_CODE.fullmatch(code) else ""
