@@ -15,6 +15,7 @@ from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.intents import Write
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.mount import Mount, MountConfig
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 from strongroom_node.sdk.naming import index_named_paths
 from strongroom_node.sdk.path import PathTable
 from strongroom_node.sdk.request import Operation, Request
@@ -72,12 +73,16 @@ class System:
 
     def __init__(self, clock: Clock, view: StorageView, mount: Mount) -> None:
         self.now = clock
+        self.namespace = ROOT_NAMESPACE
         self.view = view
         self.blocking_calls = 0
         self.retried: list[str] = []
         self._mount = mount
         self._connections = ExternalSystems(Metrics(), clock)
         self.tasks: dict[tuple[str, str], Task] = {}
+
+    def require_host_identity(self, advice: str) -> None:
+        self.namespace.require_host_identity(advice)
 
     def default_lease_ttl(self) -> float:
         return 2764800.0

@@ -18,6 +18,7 @@ from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.tasks import Task
@@ -41,6 +42,7 @@ class EngineServices:
     intents: IntentStore
     tasks: TaskStore
     connections: ExternalSystems
+    namespace: Namespace = ROOT_NAMESPACE
 
 
 class MountSystemView:
@@ -50,6 +52,11 @@ class MountSystemView:
         self._services = services
         self._mount = mount
         self.now = services.now
+        self.namespace = services.namespace
+
+    def require_host_identity(self, advice: str) -> None:
+        """Raise BadRequest outside the root namespace."""
+        self.namespace.require_host_identity(advice)
 
     def default_lease_ttl(self) -> float:
         """Return the mount's default lease TTL in seconds."""

@@ -137,10 +137,11 @@ def parse_temporary_credentials(root: ET.Element) -> AWSKeys:
 
 
 async def load_node_credentials(system: SystemView) -> AWSKeys:
-    """Return the node's AWS credentials, or raise UpstreamFailed.
+    """Return the node's AWS credentials. Raises UpstreamFailed, or BadRequest outside the root namespace.
 
     The AWS SDK searches the environment, files, web identity, and container and instance metadata.
     """
+    system.require_host_identity("set access_key and secret_key")
     session = await system.run_blocking(_session)  # importing the SDK is slow
     keys = None if session is None else await _resolve_credentials(session)
     if keys is None:

@@ -85,6 +85,9 @@ class Path:
 
     `side_effects` marks a read that creates or changes something, such as credentials. The web UI sends it only when
     the user submits a form, and never merely to display a page.
+
+    `in_namespaces` makes a path below `sys/` available outside the root namespace. Its handlers may then use only the
+    namespace's own components, and never the node's core. Paths of other engines are available in every namespace.
     """
 
     pattern: str
@@ -116,6 +119,7 @@ class Path:
     body_bytes_max: int = 0
     listing: Listing | None = None
     side_effects: bool = False
+    in_namespaces: bool = False
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

@@ -5,6 +5,7 @@ from typing import Any, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import Intent
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.tasks import Task
@@ -15,6 +16,17 @@ T = TypeVar("T")
 
 class SystemView(Protocol):
     """The node's services for an engine, scoped to one mount."""
+
+    @property
+    def namespace(self) -> Namespace:
+        """Return the mount's namespace. A URL for clients is `/v1/`, then `namespace.path`, then the mount's path."""
+
+    def require_host_identity(self, advice: str) -> None:
+        """Raise BadRequest unless the mount may act as the node, which only mounts of the root namespace may.
+
+        Call this before using the node's cloud credentials, service account, environment, files or Unix sockets.
+        `advice` names what to set instead, such as "set access_key and secret_key".
+        """
 
     def now(self) -> float:
         """Return the node's current time in Unix seconds."""

@@ -7,7 +7,7 @@ import msgspec
 import structlog
 
 from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
-from strongroom_node.auth.jwt.google import GoogleSettings, sign_assertion
+from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, sign_assertion
 from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
@@ -77,6 +77,7 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
     try:
         settings = parse_provider_config(config)
         if isinstance(settings, GoogleSettings) and (settings.fetch_groups or settings.fetch_user_info):
+            require_key_access(settings, engine.system)
             await engine.system.run_blocking(sign_assertion, settings, engine.system.now())
     except (msgspec.ValidationError, ValueError) as error:
         raise BadRequest(f"invalid provider_config: {error}") from None

@@ -82,6 +82,12 @@ class _User(msgspec.Struct, rename="camel"):
     custom_schemas: dict[str, dict[str, Any]] = {}
 
 
+def require_key_access(settings: GoogleSettings, system: SystemView) -> None:
+    """Raise BadRequest if the key would come from a file or the environment of a node that the mount may not use."""
+    if not settings.gsuite_service_account.lstrip().startswith("{"):
+        system.require_host_identity("set gsuite_service_account to the content of the JSON key")
+
+
 def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
     """Return the token endpoint and a signed grant for it (RFC 7523). Blocks. Raises ValueError for an unusable key."""
     source = settings.gsuite_service_account
@@ -161,6 +167,7 @@ class GoogleDirectory:
         )
 
     async def _fetch_access_token(self) -> str:
+        require_key_access(self._settings, self._system)
         try:
             url, assertion = await self._system.run_blocking(sign_assertion, self._settings, self._system.now())
         except ValueError as error:

@@ -13,6 +13,7 @@ from strongroom_node.auth.kubernetes.config import build_base_url
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.namespace import Namespace
 
 T = TypeVar("T")
 POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -60,10 +61,13 @@ class KubernetesClient:
             raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
 
 
-def connect(config: Config, caller: str) -> KubernetesClient:
-    """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them."""
+def connect(config: Config, caller: str, namespace: Namespace) -> KubernetesClient:
+    """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them.
+
+    Only a mount of the root namespace gets them: a tenant could have the pod's token sent to any host.
+    """
     bearer, ca_cert = config.reviewer.strip(), config.ca_cert
-    if config.is_local_allowed:
+    if config.is_local_allowed and namespace.is_root:
         bearer = bearer or _read_pod_file("token")
         ca_cert = ca_cert or _read_pod_file("ca.crt")
     base, tls = build_base_url(config.host), None

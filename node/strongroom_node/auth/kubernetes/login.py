@@ -43,7 +43,7 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     if config is None:
         raise BadRequest("could not load backend configuration: write it first")
     account = validate_token(token, role, config, engine.system.now())
-    cluster = connect(config, token)
+    cluster = connect(config, token, engine.system.namespace)
     await review_token(cluster, token, account, role.audience)
     if not await _is_namespace_allowed(cluster, account, role):
         raise PermissionDenied("namespace not authorized")
@@ -106,7 +106,9 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     token = str(request.secret_data.get(_TOKEN, ""))
     try:
         async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):
-            await _verify_account(connect(config, token), request.auth.meta, role, token, engine.system.now())
+            await _verify_account(
+                connect(config, token, engine.system.namespace), request.auth.meta, role, token, engine.system.now()
+            )
     except (UpstreamFailed, TimeoutError) as error:
         reason = error.messages[0] if isinstance(error, UpstreamFailed) else "the Kubernetes API timed out"
         _log.warning("token renewed without verifying its service account", mount=engine.mount.path, reason=reason)

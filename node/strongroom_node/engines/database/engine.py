@@ -74,6 +74,8 @@ class DatabaseEngine(Engine):
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
         plugin = registry.load_plugin(config.plugin_name)
         address = plugin.parse_url(config.connection_url).address
+        if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user
+            self.system.require_host_identity("set a TCP host in connection_url")
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
     # --- helpers for request handlers

@@ -10,6 +10,7 @@ from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.cluster import connect, review_token
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 
 FIXTURES = RECORDINGS / "helpers" / "fixtures" / "k8s.json"
 
@@ -31,15 +32,17 @@ def known(request):
 @pytest.mark.integration
 async def test_reviews(known):
     address, token, account = known
-    with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "")
+    with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "", ROOT_NAMESPACE)
     await review_token(with_reviewer, token, account, "")
     await review_token(with_reviewer, token, account, AUDIENCE)
-    await review_token(connect(Config(host=address, is_local_allowed=False), token), token, account, "")
+    await review_token(connect(Config(host=address, is_local_allowed=False), token, ROOT_NAMESPACE), token, account, "")
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, "unknown", account, "")
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, token, ServiceAccount("prod", "job", account.uid), "")
     with pytest.raises(PermissionDenied):
-        await review_token(connect(Config(host=address, is_local_allowed=False), "unknown"), "unknown", account, "")
+        await review_token(
+            connect(Config(host=address, is_local_allowed=False), "unknown", ROOT_NAMESPACE), "unknown", account, ""
+        )
     with pytest.raises(UpstreamFailed):
-        await review_token(connect(Config(host=address, reviewer="old"), ""), token, account, "")
+        await review_token(connect(Config(host=address, reviewer="old"), "", ROOT_NAMESPACE), token, account, "")

@@ -1,0 +1,34 @@
+"""The namespace that a mount or a request belongs to."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from strongroom_node.sdk.errors import BadRequest
+
+ROOT_ID: Final = "root"
+
+
+@dataclass(frozen=True, slots=True)
+class Namespace:
+    """A namespace's ID, and its path from the root namespace: `a/c/`, or "" for root itself."""
+
+    id: str
+    path: str
+
+    @property
+    def is_root(self) -> bool:
+        """Return whether this is the root namespace."""
+        return not self.path
+
+    @property
+    def suffix(self) -> str:
+        """Return the ending of the namespace's tokens, accessors and lease IDs."""
+        return f".{self.id}" if self.path else ""
+
+    def require_host_identity(self, advice: str) -> None:
+        """Raise BadRequest outside the root namespace. `advice` names what to set instead."""
+        if self.path:
+            raise BadRequest(f"only the root namespace may use the node's own credentials, files or sockets: {advice}")
+
+
+ROOT_NAMESPACE: Final = Namespace(ROOT_ID, "")
