@@ -1,0 +1,249 @@
+"""JSON calls to a cloud's REST APIs, with retries, paging and waiting for eventual consistency.
+
+| Outcome of a call | Effect in the cloud | Handling |
+|---|---|---|
+| 429 | none | Retried after `Retry-After`, or after 1, 2 and 4 s with jitter; then CloudThrottled |
+| 5xx | unknown | Retried like a 429 if the call is idempotent; then SystemUnreachable |
+| Timeout, lost connection | unknown | SystemUnreachable, without a retry |
+| 401 with a cached token | none | Retried once with a new token |
+| Any other error | none | CloudError |
+
+An idempotent call may have taken effect in an earlier attempt, whatever its last error says.
+Error messages name the host and the operation, never the URL or the body.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, TypeVar
+from urllib.parse import quote, urlencode, urlsplit
+
+import msgspec
+
+from strongroom_client.clock import Clock, SystemClock
+from strongroom_node.sdk import web
+from strongroom_node.sdk.cloud.tokens import TokenCache
+from strongroom_node.sdk.errors import SystemUnreachable, UpstreamFailed
+
+T = TypeVar("T")
+
+RETRY_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0)
+RETRY_AFTER_SECONDS_MAX: Final = 20.0
+"""A longer `Retry-After` fails the call at once: three such delays must fit into a request of 90 s."""
+
+CONSISTENCY_TIMEOUT_SECONDS: Final = 80.0
+"""Both clouds may take over 60 s to replicate a new object, and a request lasts at most 90 s."""
+CONSISTENCY_DELAY_SECONDS_MAX: Final = 5.0
+
+PAGES_MAX: Final = 1000
+"""Pages hold at least 20 items by default, and the largest quota of anything that we list is 10,000."""
+REASON_CHARACTERS_MAX: Final = 512
+CODE_CHARACTERS_MAX: Final = 80
+
+default_clock: Clock = SystemClock()
+"""The clock of clients that are created without one. Tests of a whole node replace it."""
+
+ErrorParser = Callable[[web.WebResponse], tuple[str, str]]
+"""Returns the code and the message of an error response, or empty strings. It may raise WebFailed."""
+
+
+class CloudError(UpstreamFailed):
+    """The cloud rejected a call, which had no effect. `reason` is the cloud's message, which may name resources."""
+
+    def __init__(self, provider: str, operation: str, status: int, code: str = "", reason: str = "") -> None:
+        cause = ": ".join(part for part in (code or f"status {status}", reason) if part)
+        super().__init__(f"{provider} rejected the call to {operation}: {cause}")
+        self.status = status
+        self.code = code
+        self.reason = reason
+
+
+class CloudThrottled(SystemUnreachable):
+    """The cloud throttled every attempt of a call, which had no effect."""
+
+
+def build_url(url: str, query: Mapping[str, str] | None) -> str:
+    """Append a query to a URL. Spaces become `%20`, because OData does not read `+` as a space."""
+    if not query:
+        return url
+    return url + ("&" if "?" in url else "?") + urlencode(query, quote_via=quote, safe="$")
+
+
+def parse_retry_after(headers: Mapping[str, str]) -> float | None:
+    """Return the seconds of a `Retry-After` header, or None. Neither cloud sends the form with a date."""
+    text = headers.get("retry-after", "").strip()
+    return float(text) if text.isascii() and text.isdigit() and len(text) < 10 else None
+
+
+class RESTClient:
+    """Calls the APIs of one cloud over pooled connections. Its owner must close it."""
+
+    def __init__(self, provider: str, parse_error: ErrorParser, *, clock: Clock | None = None) -> None:
+        """Create the client. `provider` is the cloud's name in error messages."""
+        self.clock = clock or default_clock
+        self._provider = provider
+        self._parse_error = parse_error
+        self._tls: ssl.SSLContext | None = None
+
+    async def call(
+        self,
+        method: str,
+        url: str,
+        *,
+        operation: str,
+        tokens: TokenCache | None = None,
+        query: Mapping[str, str] | None = None,
+        json: Any = None,
+        form: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        is_idempotent: bool = False,
+    ) -> dict[str, Any]:
+        """Send one call and return its JSON object, which is empty for a response without a body.
+
+        `operation` completes "the call to ...", for example "create a key". GET and DELETE are always idempotent.
+        Raises CloudError, CloudThrottled or SystemUnreachable, and the errors of `tokens`.
+        """
+        url = build_url(url, query)
+        sent_headers, body = {"Accept": "application/json", **(headers or {})}, None
+        if form is not None:
+            sent_headers["Content-Type"], body = "application/x-www-form-urlencoded", urlencode(form).encode()
+        elif json is not None:
+            sent_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
+        is_idempotent = is_idempotent or method in {"GET", "DELETE"}
+        delays = iter(RETRY_DELAYS_SECONDS)
+        while True:
+            response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
+            may_retry = response.status == 429 or (response.status >= 500 and is_idempotent)
+            delay, retry_after = next(delays, None), parse_retry_after(response.headers)
+            if not may_retry or delay is None or (retry_after or 0) > RETRY_AFTER_SECONDS_MAX:
+                return self._decode_response(response, url, operation)
+            await self.clock.sleep(delay * (1 + self.clock.random() / 2) if retry_after is None else retry_after)
+
+    async def list_items(
+        self,
+        url: str,
+        field: str,
+        *,
+        operation: str,
+        tokens: TokenCache | None = None,
+        query: Mapping[str, str] | None = None,
+        json: Any = None,
+    ) -> list[dict[str, Any]]:
+        """Return the objects in `field` of every page. With `json`, each page is a POST of that body.
+
+        Follows `nextPageToken`, `nextLink` and `@odata.nextLink`. A link to another origin raises UpstreamFailed,
+        because the request would carry the access token there.
+        """
+        items: list[dict[str, Any]] = []
+        first_url = page_url = build_url(url, query)
+        for _ in range(PAGES_MAX):
+            method = "GET" if json is None else "POST"
+            page = await self.call(method, page_url, operation=operation, tokens=tokens, json=json, is_idempotent=True)
+            page_items = page.get(field) or []
+            if not isinstance(page_items, list) or not all(isinstance(item, dict) for item in page_items):
+                raise UpstreamFailed(f"{self._provider} responded to the call to {operation} with an invalid list")
+            items += page_items
+            if page_token := page.get("nextPageToken"):
+                page_url = build_url(first_url, {"pageToken": str(page_token)})
+            elif link := page.get("@odata.nextLink") or page.get("nextLink"):
+                page_url = str(link)
+                if _parse_origin(page_url) != _parse_origin(url):
+                    raise UpstreamFailed(
+                        f"{self._provider} links the next page to another host in the call to {operation}"
+                    )
+            else:
+                return items
+        raise UpstreamFailed(f"{self._provider} returned more than {PAGES_MAX} pages for the call to {operation}")
+
+    async def retry_until_consistent(
+        self,
+        call: Callable[[], Awaitable[T]],
+        *,
+        is_pending: Callable[[CloudError], bool],
+        deadline: float | None = None,
+    ) -> T:
+        """Repeat a call while it fails because a new object has not replicated yet, then raise its last error.
+
+        Steps that depend on each other share one `deadline` from `compute_deadline`.
+        """
+        deadline = self.compute_deadline() if deadline is None else deadline
+        delay = 0.5
+        while True:
+            try:
+                return await call()
+            except CloudError as error:
+                remaining = deadline - self.clock.monotonic()
+                if remaining <= 0 or not is_pending(error):
+                    raise
+            await self.clock.sleep(min(delay, remaining))
+            delay = min(delay * 2, CONSISTENCY_DELAY_SECONDS_MAX)
+
+    def compute_deadline(self, seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
+        """Return a deadline for `retry_until_consistent`."""
+        return self.clock.monotonic() + seconds
+
+    async def close(self) -> None:
+        """Close the pooled connections. Calls in flight finish."""
+
+    async def _send_authorized(
+        self,
+        method: str,
+        url: str,
+        operation: str,
+        tokens: TokenCache | None,
+        headers: Mapping[str, str],
+        body: bytes | None,
+    ) -> web.WebResponse:
+        if tokens is None:
+            return await self._send(method, url, operation, headers, body)
+        for _ in range(2):
+            token = await tokens.get()
+            response = await self._send(method, url, operation, {**headers, "Authorization": f"Bearer {token}"}, body)
+            if response.status != 401:
+                break
+            tokens.invalidate(token)
+        return response
+
+    async def _send(
+        self, method: str, url: str, operation: str, headers: Mapping[str, str], body: bytes | None
+    ) -> web.WebResponse:
+        if self._tls is None:
+            self._tls = await asyncio.to_thread(web.create_tls_context, "")  # reads the system's CAs
+        try:
+            return await web.send_request(method, url, headers=headers, body=body, tls=self._tls)
+        except web.WebFailed as error:
+            raise SystemUnreachable(
+                f"{self._describe(url)} is unreachable for the call to {operation}: {error}"
+            ) from error
+
+    def _decode_response(self, response: web.WebResponse, url: str, operation: str) -> dict[str, Any]:
+        status, service = response.status, self._describe(url)
+        if status == 429:
+            retry_after = parse_retry_after(response.headers)
+            advice = "later" if retry_after is None else f"in {retry_after:.0f} s"
+            raise CloudThrottled(f"{service} throttled the call to {operation}; retry {advice}")
+        if status >= 500 or status == 408:
+            raise SystemUnreachable(f"{service} responded to the call to {operation} with status {status}")
+        if status >= 300:
+            try:
+                code, reason = self._parse_error(response)
+            except web.WebFailed:
+                code = reason = ""
+            reason = " ".join(reason[:REASON_CHARACTERS_MAX].split())
+            raise CloudError(self._provider, operation, status, code[:CODE_CHARACTERS_MAX], reason)
+        try:
+            return msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            # Not a CloudError: the call may have taken effect.
+            raise SystemUnreachable(f"{service} responded to the call to {operation} without a JSON object") from None
+
+    def _describe(self, url: str) -> str:
+        return f"{self._provider} ({_parse_origin(url)[1]})"
+
+
+def _parse_origin(url: str) -> tuple[str, str, int | None]:
+    try:
+        parts = urlsplit(url)
+        return parts.scheme, parts.hostname or "", parts.port or {"https": 443, "http": 80}.get(parts.scheme)
+    except ValueError:
+        return "", "", None
