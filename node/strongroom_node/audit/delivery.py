@@ -13,6 +13,7 @@ import structlog
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool, SpoolPosition
 from strongroom_node.audit.table import AuditDevice
+from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
@@ -28,8 +29,7 @@ Below 500 records per second the delay stays short, so an operator sees a comman
 it reaches the maximum within a few deliveries.
 """
 
-RETRY_SECONDS: Final = 0.5
-RETRY_SECONDS_MAX: Final = 30.0
+RETRY_BACKOFF: Final = Backoff(0.5, 30.0)
 LAGGING_SECONDS: Final = 10.0
 """A device that has been behind for longer is reported as lagging."""
 
@@ -56,7 +56,7 @@ class DeviceDelivery:
         self._woken = asyncio.Event()
         self._fed = asyncio.Event()
         self._behind_since: float | None = None
-        self._retry_seconds = RETRY_SECONDS
+        self._retry_seconds = 0.0
         self._delivered = 0
         """The number of records in the last delivery."""
         self._mark = os.open(spool.folder / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -122,7 +122,7 @@ class DeviceDelivery:
         """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
         if self.refusal:
             _log.info("audit device takes records again", device=self.path, behind_seconds=round(self.lag_seconds))
-            self.refusal, self._retry_seconds = "", RETRY_SECONDS
+            self.refusal, self._retry_seconds = "", 0.0
         self._fed.set()
         self._on_fed()
         has_all = self.position >= self._spool.end
@@ -138,8 +138,8 @@ class DeviceDelivery:
             _log.error("audit device takes nothing, its records are kept", device=self.path, reason=reason)
         self.refusal = reason
         self._woken.set()
+        self._retry_seconds = RETRY_BACKOFF.increase_delay(self._retry_seconds)
         await asyncio.sleep(self._retry_seconds)
-        self._retry_seconds = min(self._retry_seconds * 2, RETRY_SECONDS_MAX)
 
     # --- on the delivery thread
 

@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from typing import Final
 
-PROBE_SECONDS_FIRST: Final = 1.0
-PROBE_SECONDS_MAX: Final = 60.0
+from strongroom_node.sdk.backoff import Backoff
+
+PROBE_BACKOFF: Final = Backoff(1.0, 60.0)
 """The backoff between probes of an unreachable system: 1, 2, 4 seconds and so on, up to a minute."""
 
 
@@ -30,5 +31,5 @@ class Reachability:
         """Record that the system was unreachable, and double the retry delay."""
         if not self.is_unreachable:
             self.away_since = now
-        self.probe_seconds = min(PROBE_SECONDS_MAX, self.probe_seconds * 2 or PROBE_SECONDS_FIRST)
+        self.probe_seconds = PROBE_BACKOFF.increase_delay(self.probe_seconds)
         self.probe_at = now + self.probe_seconds

@@ -6,8 +6,9 @@ from typing import Final
 from strongroom_node.expiration.index import DueEntry
 from strongroom_node.expiration.lease import Lease
 from strongroom_node.expiration.reachability import Reachability
+from strongroom_node.sdk.backoff import Backoff
 
-RETRY_SECONDS_FIRST: Final = 10.0
+RETRY_BACKOFF: Final = Backoff(10.0, 3600.0)
 ATTEMPTS_MAX: Final = 6
 """As in Vault: attempts are 10, 20, 40, 80 and 160 seconds apart, and then the lease is irrevocable."""
 
@@ -47,7 +48,7 @@ def compute_retry(attempts: int, now: float) -> tuple[float, bool]:
     """Return the retry time after `attempts` failures (1 or more), and whether the lease is now irrevocable."""
     if attempts >= ATTEMPTS_MAX:
         return now + IRREVOCABLE_RETRY_SECONDS, True
-    return now + RETRY_SECONDS_FIRST * (1 << (attempts - 1)), False
+    return now + RETRY_BACKOFF.compute_delay(attempts), False
 
 
 @dataclass(slots=True)

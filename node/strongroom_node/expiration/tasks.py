@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.index import LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_ERRORS, is_fatal_error
-from strongroom_node.expiration.schedule import RETRY_SECONDS_FIRST
+from strongroom_node.expiration.schedule import RETRY_BACKOFF
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError
@@ -37,19 +37,12 @@ TAKEOVER_DELAY_SECONDS: Final = 10.0
 The previous active node may still be finishing a change that it started. See `sdk/tasks.py`.
 """
 
-RETRY_SECONDS_MAX: Final = 3600.0
-
 RunTask = Callable[[str, str, str], Awaitable[float | None]]
 """Runs a task, given its mount accessor, kind and name. Returns its next due time, or None."""
 
 _log = structlog.get_logger("expiration")
 encode_task: Final = msgpack.Encoder().encode
 decode_task: Final = msgpack.Decoder(Task).decode
-
-
-def compute_retry_delay(attempts: int) -> float:
-    """Return the retry delay after `attempts` failures (1 or more): 10, 20, 40 seconds and so on, up to an hour."""
-    return min(RETRY_SECONDS_MAX, RETRY_SECONDS_FIRST * 2.0 ** min(attempts - 1, 10))
 
 
 def build_task_key(accessor: str, kind: str, name: str) -> str:
@@ -160,7 +153,7 @@ class TaskRunner:
                     raise
                 attempts = task.attempts + 1
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
-                at, text = self._now() + compute_retry_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
+                at, text = self._now() + RETRY_BACKOFF.compute_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
                 after = replace(task, at=at, attempts=attempts, error=text)
             await self._store_outcome(key, task, after)
         except StorageError as error:

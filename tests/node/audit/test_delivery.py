@@ -11,6 +11,7 @@ from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.sink import SinkFailed
 from strongroom_node.audit.spool import Spool
 from strongroom_node.audit.table import AuditDevice
+from strongroom_node.sdk.backoff import Backoff
 
 DEVICE = AuditDevice(uuid="a" * 36, path="file/", type="file")
 
@@ -37,7 +38,7 @@ class FakeSink:
 @pytest.fixture
 def spool(tmp_path, monkeypatch):
     monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
-    monkeypatch.setattr(delivery, "RETRY_SECONDS", 0)
+    monkeypatch.setattr(delivery, "RETRY_BACKOFF", Backoff(0))
     made = Spool(tmp_path / "audit", segment_bytes=1000)
     made.open()
     return made

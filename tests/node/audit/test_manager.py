@@ -14,12 +14,13 @@ from strongroom_node.audit import delivery, manager
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.sdk import errors
+from strongroom_node.sdk.backoff import Backoff
 
 
 @pytest.fixture
 async def node(tmp_path, monkeypatch):
     monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
-    monkeypatch.setattr(delivery, "RETRY_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(delivery, "RETRY_BACKOFF", Backoff(0.01, 0.01))
     async with running_node() as made:
         made.core.auditing.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         yield made

@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from strongroom_node.expiration import tasks as tasks_module
-from strongroom_node.expiration.tasks import build_task_key, compute_retry_delay
+from strongroom_node.expiration.schedule import RETRY_BACKOFF
+from strongroom_node.expiration.tasks import build_task_key
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_node.sdk.tasks import Task
 
@@ -73,7 +74,7 @@ async def test_a_failure_is_tried_again_and_an_outage_counts_for_nothing(harness
     assert [round(wait) for wait in waits] == [10, 20, 60, 1000]
     assert harness.tasks.get(KEY).attempts == 0
     assert engine.done == ["app/one"] * 4
-    assert [compute_retry_delay(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
+    assert [RETRY_BACKOFF.compute_delay(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
 
 
 async def test_an_engine_that_schedules_during_its_task_has_the_last_word(harness):

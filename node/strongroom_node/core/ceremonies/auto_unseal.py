@@ -15,6 +15,7 @@ import structlog
 
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
@@ -23,9 +24,8 @@ from strongroom_storage.seal.protocol import Seal
 FIRST_ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 """How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
 
-_RETRY_SECONDS_FIRST: Final = 1.0
-_RETRY_SECONDS_MAX: Final = 30.0
-"""The backoff limit for an unreachable seal: about as often as an operator would check."""
+_RETRY_BACKOFF: Final = Backoff(1.0, 30.0)
+"""The backoff for an unreachable seal: in the end, about as often as an operator would check."""
 
 _POLL_INTERVAL_SECONDS: Final = 10.0
 """How often to check whether another node has completed a pending seal migration."""
@@ -83,9 +83,9 @@ class AutoUnsealer:
         except (UnwrapFailed, RequestError) as error:
             raise UnwrapFailed(f'seal "{self._key_store.seal.kind}" does not open this store: {error}') from error
         except TimeoutError:
-            self._record_failure(SealUnavailable("no response yet"), _RETRY_SECONDS_FIRST)
+            self._record_failure(SealUnavailable("no response yet"), _RETRY_BACKOFF.initial_seconds)
         except (SealUnavailable, SealRefused) as error:
-            self._record_failure(error, _RETRY_SECONDS_FIRST)
+            self._record_failure(error, _RETRY_BACKOFF.initial_seconds)
         else:
             if is_done:
                 return
@@ -129,7 +129,7 @@ class AutoUnsealer:
             log.info("seal migration is done, the disabled seal can be taken away", disabled=key_store.old_seal.kind)
 
     async def _retry_unseal(self, pause: Sleep) -> None:
-        wait = _RETRY_SECONDS_FIRST
+        wait = _RETRY_BACKOFF.initial_seconds
         while True:
             await pause(_POLL_INTERVAL_SECONDS if self.trouble is None else wait)
             if self.is_over:
@@ -138,9 +138,9 @@ class AutoUnsealer:
                 if await self._attempt_unseal():
                     self.mark_unsealed()
                     return
-                self.trouble, wait = None, _RETRY_SECONDS_FIRST
+                self.trouble, wait = None, _RETRY_BACKOFF.initial_seconds
             except (StorageError, RequestError) as error:
-                wait = min(wait * 2, _RETRY_SECONDS_MAX)
+                wait = _RETRY_BACKOFF.increase_delay(wait)
                 self._record_failure(error, wait)
 
     def _record_failure(self, error: Exception, wait: float) -> None:

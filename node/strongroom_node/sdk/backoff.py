@@ -1,0 +1,24 @@
+"""Exponential backoff for the server's retries. Does no I/O."""
+
+import math
+from typing import Final, NamedTuple
+
+_DOUBLINGS_MAX: Final = 40
+"""Keeps the factor finite; a millisecond doubled this often exceeds any cap."""
+
+
+class Backoff(NamedTuple):
+    """A delay that doubles up to a cap, reduced by a random fraction of at most `jitter`."""
+
+    initial_seconds: float
+    max_seconds: float = math.inf
+    jitter: float = 0.0
+
+    def compute_delay(self, failures: int, random: float = 0.0) -> float:
+        """Return the delay in seconds after `failures` consecutive failures, from 1. `random` is in [0, 1)."""
+        factor = 1 << min(max(failures - 1, 0), _DOUBLINGS_MAX)
+        return min(self.initial_seconds * factor, self.max_seconds) * (1 - self.jitter * random)
+
+    def increase_delay(self, seconds: float) -> float:
+        """Return the delay that follows one of `seconds`, without jitter. The first delay follows 0."""
+        return min(seconds * 2 or self.initial_seconds, self.max_seconds)
