@@ -7,14 +7,26 @@ this node send requests to its internal network (SSRF).
 import ssl
 from collections import Counter
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from strongroom_node.sdk.certificates import trust
 from strongroom_node.sdk.loading import load
 from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse
 
-__all__ = ["INSIDE", "WebAnswer", "WebFailed", "WebResponse", "create_tls_context", "parse_base_url", "send_request"]
+if TYPE_CHECKING:
+    from aiohttp import ClientSession
+
+__all__ = [
+    "INSIDE",
+    "WebAnswer",
+    "WebClient",
+    "WebFailed",
+    "WebResponse",
+    "create_tls_context",
+    "parse_base_url",
+    "send_request",
+]
 
 RESPONSE_TIMEOUT_SECONDS: Final = 10.0
 """The response timeout. A healthy service needs a fraction of it, and a client is waiting."""
@@ -25,7 +37,7 @@ RESPONSE_BYTES_MAX: Final = 1 << 20
 CONCURRENT_REQUESTS_MAX: Final = 128
 """Maximum in-flight requests to one server. A flood of logins must not exhaust this node's connections."""
 
-_asking: Final[Counter[str]] = Counter()
+_in_flight_by_server: Final[Counter[str]] = Counter()
 
 
 def create_tls_context(pem: str) -> ssl.SSLContext:
@@ -51,52 +63,84 @@ def parse_base_url(url: str) -> str:
     return url.rstrip("/")
 
 
-async def send_request(
-    method: str,
-    url: str,
-    *,
-    named_by: str = "",
-    headers: Mapping[str, str] | None = None,
-    body: bytes | None = None,
-    tls: ssl.SSLContext | None = None,
-    server_name: str | None = None,
-    seconds: float = RESPONSE_TIMEOUT_SECONDS,
-    bytes_max: int = RESPONSE_BYTES_MAX,
-    unix_socket: str = "",
-) -> WebResponse:
-    """Send one request over a new connection, through the environment's proxy. Redirects are not followed.
+class WebClient:
+    """Sends requests over a pool of connections. A mount creates one, and closes it in `Engine.close`.
 
-    If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin, or
-    be `https` and public, so that an outsider cannot reach the internal network through this node. With `unix_socket`,
-    the request goes to that socket instead of the URL's host.
-
-    Raises WebFailed if there is no response, or if it times out or is too large.
+    A connection is reused only for the same server and the same `tls` object, so cache the TLS context.
     """
-    sent = {"Accept-Encoding": "identity", **(headers or {})}
-    server = url.split("/")[2] if "://" in url else ""
-    if _asking[server] >= CONCURRENT_REQUESTS_MAX:
-        raise WebFailed("too many requests to this server are in flight")
-    _asking[server] += 1
-    try:
-        await load("strongroom_node.sdk.web_client")
-        from strongroom_node.sdk import web_client  # noqa: PLC0415  -- loaded by now
 
-        return await web_client.exchange(
-            method,
-            url,
-            named_by,
-            sent,
-            body,
-            tls,
-            server_name=server_name,
-            seconds=seconds,
-            bytes_max=bytes_max,
-            unix_socket=unix_socket,
-        )
-    finally:
-        _asking[server] -= 1
-        if not _asking[server]:
-            del _asking[server]
+    def __init__(self, *, is_pooled: bool = True) -> None:
+        """Create a client without connections. Unless `is_pooled`, each request has a connection of its own."""
+        self._is_pooled = is_pooled
+        self._pool: ClientSession | None = None
+        self._in_flight = 0
+
+    async def send_request(
+        self,
+        method: str,
+        url: str,
+        *,
+        named_by: str = "",
+        headers: Mapping[str, str] | None = None,
+        body: bytes | None = None,
+        tls: ssl.SSLContext | None = None,
+        server_name: str | None = None,
+        seconds: float = RESPONSE_TIMEOUT_SECONDS,
+        bytes_max: int = RESPONSE_BYTES_MAX,
+        unix_socket: str = "",
+    ) -> WebResponse:
+        """Send one request through the environment's proxy. Redirects are not followed.
+
+        If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin,
+        or be `https` and public, so that an outsider cannot reach the internal network through this node. With
+        `unix_socket`, the request goes to that socket instead of the URL's host.
+
+        Raises WebFailed if there is no response, or if it times out or is too large.
+        """
+        server = url.split("/")[2] if "://" in url else ""
+        if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
+            raise WebFailed("too many requests to this server are in flight")
+        _in_flight_by_server[server] += 1
+        self._in_flight += 1
+        try:
+            await load("strongroom_node.sdk.web_client")
+            from strongroom_node.sdk import web_client  # noqa: PLC0415  -- loaded by now
+
+            if self._is_pooled and self._pool is None:
+                self._pool = web_client.open_pooled_session()
+            return await web_client.exchange(
+                method,
+                url,
+                named_by,
+                {"Accept-Encoding": "identity", **(headers or {})},
+                body,
+                tls,
+                server_name=server_name,
+                seconds=seconds,
+                bytes_max=bytes_max,
+                unix_socket=unix_socket,
+                pool=self._pool,
+            )
+        finally:
+            _in_flight_by_server[server] -= 1
+            if not _in_flight_by_server[server]:
+                del _in_flight_by_server[server]
+            self._in_flight -= 1
+            await self._close_unused_pool()
+
+    async def close(self) -> None:
+        """Close the pool once no request is in flight. Later requests still work, and leave no connection open."""
+        self._is_pooled = False
+        await self._close_unused_pool()
+
+    async def _close_unused_pool(self) -> None:
+        if self._pool is not None and not (self._is_pooled or self._in_flight):
+            pool, self._pool = self._pool, None
+            await pool.close()
+
+
+send_request: Final = WebClient(is_pooled=False).send_request
+"""Send one request over a new connection, for callers that send few; see `WebClient.send_request`."""
 
 
 # Released names.

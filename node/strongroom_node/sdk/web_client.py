@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Final
 from urllib.request import getproxies_environment
 
@@ -15,6 +15,9 @@ from yarl import URL
 
 from strongroom_node.sdk.proxies import proxy_for
 from strongroom_node.sdk.web_answer import INSIDE, WebFailed, WebResponse, is_public
+
+IDLE_CONNECTION_SECONDS: Final = 4.0
+"""How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
 
 
 class _PublicNames(AbstractResolver):
@@ -55,6 +58,16 @@ async def _create_connector(url: str, named_by: str, proxy: str | None) -> aioht
     return None
 
 
+def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
+    """Open a session that stores no cookies and decompresses nothing."""
+    return aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
+
+
+def open_pooled_session() -> aiohttp.ClientSession:
+    """Open a session for many requests. `sdk.web` limits their number, so none waits for a connection here."""
+    return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
+
+
 async def exchange(
     method: str,
     url: str,
@@ -67,42 +80,45 @@ async def exchange(
     seconds: float,
     bytes_max: int,
     unix_socket: str = "",
+    pool: aiohttp.ClientSession | None = None,
 ) -> WebResponse:
-    """Send one request and return its response; see `web.send_request`. Raises WebFailed."""
+    """Send one request and return its response; see `web.send_request`. Raises WebFailed.
+
+    A request that needs its own connector, for a socket or to reject private addresses, does not use `pool`.
+    """
     try:
         proxy = None if unix_socket else proxy_for(url, getproxies_environment())
-        async with (
-            asyncio.timeout(seconds),
-            aiohttp.ClientSession(
-                connector=aiohttp.UnixConnector(unix_socket)
-                if unix_socket
-                else await _create_connector(url, named_by, proxy),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                auto_decompress=False,
-            ) as session,
-            session.request(
-                method,
-                url,
-                data=body,
-                headers=headers,
-                allow_redirects=False,
-                proxy=proxy,
-                ssl=True if tls is None else tls,
-                server_hostname=server_name or None,
-            ) as response,
-        ):
-            answer = bytearray()
-            async for chunk in response.content.iter_chunked(1 << 16):
-                answer += chunk
-                if len(answer) > bytes_max:
-                    raise WebFailed("the response is too large")
-            return WebResponse(
-                response.status, {name.lower(): value for name, value in response.headers.items()}, bytes(answer)
+        async with asyncio.timeout(seconds):
+            connector = (
+                aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
             )
+            async with (
+                open_session(connector) if connector is not None or pool is None else nullcontext(pool) as session,
+                session.request(
+                    method,
+                    url,
+                    data=body,
+                    headers=headers,
+                    allow_redirects=False,
+                    proxy=proxy,
+                    ssl=True if tls is None else tls,
+                    server_hostname=server_name or None,
+                ) as response,
+            ):
+                return await _read_response(response, bytes_max)
     except TimeoutError:
         raise WebFailed(f"no response within {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         raise WebFailed(_describe_error(error)) from None
+
+
+async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
+    body = bytearray()
+    async for chunk in response.content.iter_chunked(1 << 16):
+        body += chunk
+        if len(body) > bytes_max:
+            raise WebFailed("the response is too large")
+    return WebResponse(response.status, {name.lower(): value for name, value in response.headers.items()}, bytes(body))
 
 
 _REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (

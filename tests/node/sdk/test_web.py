@@ -1,6 +1,7 @@
 """Questions to servers that answer well, badly, for ever or not at all."""
 
 import asyncio
+import contextlib
 import socket
 import ssl
 
@@ -57,7 +58,7 @@ async def test_a_flood_ends_here(server, monkeypatch):
     asked = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
     answers = await asyncio.gather(*asked, return_exceptions=True)
     assert [type(answer) for answer in answers] == [web.WebResponse, web.WebResponse, web.WebFailed]
-    assert not web._asking
+    assert not web._in_flight_by_server
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}/secret", "not a url", "file:///etc/passwd", "http://["])
@@ -141,3 +142,26 @@ def test_public_addresses(address):
 )
 def test_addresses_that_lead_inside(address):
     assert not is_public(address)
+
+
+async def test_a_client_reuses_its_connection_until_it_is_closed():
+    connections = []
+
+    async def serve(reader, writer):
+        connections.append(asyncio.current_task())
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
+            while await reader.readuntil(b"\r\n\r\n"):
+                writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as listener:
+        url, client = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}", web.WebClient()
+        for _ in range(3):
+            assert (await client.send_request("GET", url)).status == 204
+        assert len(connections) == 1
+        in_flight = asyncio.create_task(client.send_request("GET", url))
+        await asyncio.sleep(0)
+        await client.close()
+        assert (await in_flight).status == 204
+        assert (await client.send_request("GET", url)).status == 204
+        assert len(connections) == 2
+        await asyncio.gather(*connections)  # each ends when the client disconnects

@@ -63,7 +63,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
         raise BadRequest("username_template generates the same name each time; it needs (uuid) or (random 20)")
     if request.get("verify_connection"):
         try:
-            await _verify_connection(connection)
+            await _verify_connection(engine, connection)
         except (SystemUnreachable, SystemRejected) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
     await CONNECTION.change(engine, request, lambda _before, _request: connection)
@@ -71,12 +71,12 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
     return None
 
 
-async def _verify_connection(connection: ConnectionConfig) -> None:
+async def _verify_connection(engine: RabbitMQEngine, connection: ConnectionConfig) -> None:
     """Raise SystemUnreachable or SystemRejected unless the configured user may create users.
 
     This calls `whoami`, because the list of users could be arbitrarily long.
     """
-    response = await send_request(connection, "GET", "whoami")
+    response = await send_request(engine.client, connection, "GET", "whoami")
     try:
         found = response.json() if response.status == 200 else None
     except web.WebFailed:

@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.sdk import web
 from strongroom_node.sdk.encoding import encode_base64
-from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
@@ -56,7 +56,15 @@ class ResourceNotFound(BadRequest):
 
 
 class RabbitMQEngine(Engine):
-    """A RabbitMQ mount. Each API request uses its own connection."""
+    """A RabbitMQ mount, with its connections to the management API."""
+
+    def __init__(self, context: MountContext) -> None:
+        super().__init__(context)
+        self.client = web.WebClient()
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self.client.close()
 
     def get_connection_config(self) -> ConnectionConfig:
         """Return the connection settings. Raise BadRequest if they are not configured."""
@@ -72,7 +80,7 @@ class RabbitMQEngine(Engine):
         """
         connection = self.get_connection_config()
         with self.system.connection().asking(operation):
-            response = await send_request(connection, method, *path, body=body)
+            response = await send_request(self.client, connection, method, *path, body=body)
         if response.status == 404:
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")
         if response.status >= 300:
@@ -81,13 +89,15 @@ class RabbitMQEngine(Engine):
             )
 
 
-async def send_request(connection: ConnectionConfig, method: str, *path: str, body: Any = None) -> web.WebResponse:
+async def send_request(
+    client: web.WebClient, connection: ConnectionConfig, method: str, *path: str, body: Any = None
+) -> web.WebResponse:
     """Send one API request and return the response. Raises SystemUnreachable, or SystemRejected for wrong settings."""
     url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
     login = encode_base64(f"{connection.username}:{connection.password}".encode())
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
     try:
-        response = await web.send_request(
+        response = await client.send_request(
             method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)
         )
     except web.WebFailed as error:
