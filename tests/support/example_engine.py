@@ -1,7 +1,7 @@
-"""A secrets engine that makes accounts in another system: the example to begin with.
+"""A secrets engine that creates accounts in an external system: the example to start from.
 
-It has two kinds of records, a leased credential, and a connection that it lets go. A real one lies in a folder of
-`engines/`, with a module for each group of paths, and speaks TLS to its server.
+It has two kinds of records, a leased credential, and a connection that it closes. A real engine is a package with one
+module for each group of paths, and uses TLS.
 """
 
 import asyncio
@@ -9,40 +9,52 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
-from strongroom_node.sdk.fields import Duration, Int, Text
-from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.records import Records, apply_request_fields
-from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, Secret
-from strongroom_storage.crypto.entropy import random_base62
+from strongroom_node.sdk.api import (
+    BadRequest,
+    Creation,
+    Duration,
+    Engine,
+    EngineType,
+    Int,
+    MountContext,
+    Path,
+    Records,
+    Request,
+    Response,
+    Secret,
+    SecretType,
+    SystemRejected,
+    SystemUnreachable,
+    Text,
+    Where,
+    apply_request_fields,
+    random_base62,
+)
 
-ANSWER_SECONDS: Final = 5.0
-"""How long the server may take for an answer."""
+RESPONSE_TIMEOUT_SECONDS: Final = 5.0
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where the server is, and the key that it wants."""
+    """The server's address, and its API key."""
 
     host: str = ""
     port: int = 0
     key: str = ""
 
     def __repr__(self) -> str:
-        """Without the key."""
+        """Omit the key."""
         return f"<Config {self.host}:{self.port}>"
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What accounts are made with."""
+    """The group and the TTL of new accounts."""
 
     group: str = ""
     ttl: float = 0.0
 
 
-class Answer(msgspec.Struct):
-    """The server's answer: why it refused, or nothing."""
+class ServerResponse(msgspec.Struct):
+    """The server's response. `error` is empty on success."""
 
     error: str
 
@@ -52,44 +64,44 @@ ROLES: Final = Records("role/", Role)
 
 
 class ExampleEngine(Engine):
-    """Keeps one connection to the server, and asks one question at a time."""
+    """Keeps one connection to the server, with one request in flight at a time."""
 
     def __init__(self, context: MountContext) -> None:
-        """Nothing is connected before there is a question."""
+        """Create the engine. The first request opens the connection."""
         super().__init__(context)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._connected: tuple[Config, asyncio.StreamReader, asyncio.StreamWriter] | None = None
         self._is_closed = False
 
-    async def ask(self, do: str, **account: str) -> None:
-        """Have the server do something. Raises BadRequest if it refuses, SystemUnreachable if it does not answer in time."""
+    async def send_command(self, do: str, **account: str) -> None:
+        """Send one command. Raises BadRequest if the server rejects it, and SystemUnreachable on a timeout."""
         config = CONFIG.get(self.view)
         if config is None:
             raise BadRequest("config is missing")
-        question = msgspec.json.encode({"key": config.key, "do": do, **account}) + b"\n"
+        message = msgspec.json.encode({"key": config.key, "do": do, **account}) + b"\n"
         with self.system.connection().asking(do):
-            async with asyncio.timeout(ANSWER_SECONDS), self._turn:
-                error = (await self._answer(config, question)).error
+            async with asyncio.timeout(RESPONSE_TIMEOUT_SECONDS), self._lock:
+                error = (await self._exchange(config, message)).error
             if error == "wrong key":
                 raise SystemRejected(error)
         if error:
             raise BadRequest(f"the server refused: {error}")
 
-    async def _answer(self, config: Config, question: bytes) -> Answer:
-        is_answered = False
+    async def _exchange(self, config: Config, message: bytes) -> ServerResponse:
+        has_response = False
         try:
-            reader, writer = await self._connection(config)
-            writer.write(question)
-            answer = msgspec.json.decode(await reader.readline(), type=Answer)
-            is_answered = True
+            reader, writer = await self._connect(config)
+            writer.write(message)
+            response = msgspec.json.decode(await reader.readline(), type=ServerResponse)
+            has_response = True
         except ValueError:
-            raise SystemUnreachable("it sent no answer") from None
+            raise SystemUnreachable("it sent no response") from None
         finally:
-            if self._is_closed or not is_answered:  # a late answer would be taken for that to the next question
+            if self._is_closed or not has_response:  # a late response would be mistaken for the next one
                 self._disconnect()
-        return answer
+        return response
 
-    async def _connection(self, config: Config) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect(self, config: Config) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._connected is None or self._connected[0] != config or self._connected[1].at_eof():
             self._disconnect()
             self._connected = config, *await asyncio.open_connection(config.host, config.port)
@@ -101,13 +113,13 @@ class ExampleEngine(Engine):
             self._connected = None
 
     async def close(self) -> None:
-        """Disconnect after the question that is being answered; later ones disconnect themselves."""
+        """Disconnect after the request in flight. Later requests disconnect themselves."""
         self._is_closed = True
-        async with self._turn:
+        async with self._lock:
             self._disconnect()
 
 
-def _config(before: Config | None, request: Request) -> Config:
+def _parse_config(before: Config | None, request: Request) -> Config:
     config = apply_request_fields(before or Config(), request)
     if not (config.host and 0 < config.port < 1 << 16):
         raise BadRequest("host and port are needed")
@@ -115,38 +127,37 @@ def _config(before: Config | None, request: Request) -> Config:
 
 
 async def _configure(engine: ExampleEngine, request: Request) -> Response | None:
-    await CONFIG.change(engine, request, _config)
+    await CONFIG.change(engine, request, _parse_config)
     await engine.system.retry_removals()
     return None
 
 
-async def _give(engine: ExampleEngine, request: Request) -> Response | None:
+async def _create_account(engine: ExampleEngine, request: Request) -> Response | None:
     role = ROLES.find(engine, request)
     if role is None:
         raise BadRequest("unknown role")
     engine.system.connection().require()
     username, password = f"v-{random_base62(20)}", random_base62(32)
     secret = Secret(ACCOUNT.name, ttl=role.ttl, renewable=False, internal={"username": username})
-    intent = engine.system.intend(request, secret, wait_seconds=ANSWER_SECONDS, again_seconds=60)
-    await intent.begin()
-    await intent.check()
-    await engine.ask("add", name=username, password=password, group=role.group)
+    intent = engine.system.intend(request, secret, wait_seconds=RESPONSE_TIMEOUT_SECONDS, again_seconds=60)
+    async with Creation(intent) as creation:
+        await creation.send(lambda: engine.send_command("add", name=username, password=password, group=role.group))
     return await intent.settle({"username": username, "password": password})
 
 
-async def _take_back(engine: ExampleEngine, request: Request) -> Response | None:
-    await engine.ask("remove", name=request.secret_data["username"])
+async def _revoke_account(engine: ExampleEngine, request: Request) -> Response | None:
+    await engine.send_command("remove", name=request.secret_data["username"])
     return None
 
 
-ACCOUNT: Final = SecretType("account", _take_back)
+ACCOUNT: Final = SecretType("account", _revoke_account)
 
 _SERVER: Final = {"host": Text("Name or address."), "port": Int("Port."), "key": Text("Key.", secret=True)}
-_ROLE: Final = {"name": Text("Name."), "group": Text("Of the accounts."), "ttl": Duration("How long they last.")}
+_ROLE: Final = {"name": Text("Name."), "group": Text("Group of the accounts."), "ttl": Duration("TTL of the accounts.")}
 
 ENGINE: Final = EngineType(
     name="example",
-    summary="Makes accounts in another system.",
+    summary="Creates accounts in an external system.",
     make=ExampleEngine,
     paths=(
         *CONFIG.paths(
@@ -154,7 +165,7 @@ ENGINE: Final = EngineType(
             fields=_SERVER,
             write=_configure,
             describe=lambda config: {"host": config.host, "port": config.port},
-            help="Say where the server is.",
+            help="Configure the server.",
         ),
         *ROLES.paths(
             "roles/{name}",
@@ -164,7 +175,7 @@ ENGINE: Final = EngineType(
             help="Manage roles.",
             list_help="List roles.",
         ),
-        Path("creds/{name}", read=_give, where=Where.ACTIVE, help="Make an account."),
+        Path("creds/{name}", read=_create_account, where=Where.ACTIVE, help="Create an account."),
     ),
     secrets=(ACCOUNT,),
     connections=lambda engine: [] if CONFIG.get(engine.view) is None else [""],

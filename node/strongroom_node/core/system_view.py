@@ -16,7 +16,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.intents import Intent
+from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Request
@@ -107,13 +107,14 @@ class MountSystemView:
         system: str = "",
         wait_seconds: float = 0.0,
         again_seconds: float = 0.0,
+        due_seconds: float = DUE_SECONDS,
     ) -> Intent:
         """Prepare the lease of a secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
         making = PendingCreation(wait_seconds, again_seconds)
         return self._services.intents.intend(
-            request, secret, mounts.get_mount_ttl_limits(mount), require_live, making, system
+            request, secret, mounts.get_mount_ttl_limits(mount), require_live, making, system, due_seconds
         )
 
     def has_lease(self, lease_id: str) -> bool:

@@ -13,7 +13,7 @@ from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.expiration.owners import describe_origin
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
-from strongroom_node.sdk.intents import Write
+from strongroom_node.sdk.intents import DUE_SECONDS, Write
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.token import TokenEntry
@@ -23,9 +23,6 @@ from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
-
-INTENT_TTL_SECONDS: Final = 60.0
-"""The delay until an intent is due. Requests time out after 30 seconds, so none is still working on it by then."""
 
 IN_STORE: Final = PendingCreation()
 """The creation parameters of a secret that lives in the store and is written together with its lease."""
@@ -103,6 +100,7 @@ class IntentStore:
         require_live: Callable[[], object],
         making: PendingCreation = IN_STORE,
         system: str = "",
+        due_seconds: float = DUE_SECONDS,
     ) -> "LeaseIntent":
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
@@ -111,7 +109,8 @@ class IntentStore:
         """
         lease, warnings = compute_lease(request, secret, limits, self._now())
         engine_view = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
-        return LeaseIntent(self, replace(lease, system=system), making, secret, warnings, engine_view, require_live)
+        lease = replace(lease, system=system)
+        return LeaseIntent(self, lease, making, secret, warnings, engine_view, require_live, due_seconds)
 
     def is_stored(self, lease_id: str) -> bool:
         """Return whether a lease or an intent with this ID exists."""
@@ -136,6 +135,7 @@ class LeaseIntent:
         warnings: list[str],
         own: StorageView,
         require_live: Callable[[], object],
+        due_seconds: float,
     ) -> None:
         """Create the intent without storing it. `own` is the engine's view."""
         self._intents = intents
@@ -146,6 +146,7 @@ class LeaseIntent:
         self._warnings = warnings
         self._own = own
         self._require_live = require_live
+        self._due_seconds = due_seconds
         self._begun: Lease | None = None
 
     @property
@@ -171,7 +172,7 @@ class LeaseIntent:
             self._lease,
             making=self._making,
             internal=dict(self._secret.internal),
-            due=self._lease.issue_time + INTENT_TTL_SECONDS,
+            due=self._lease.issue_time + self._due_seconds,
         )
         await self._store_lease(begun, write)
         self._begun = begun

@@ -4,19 +4,17 @@ A node may stop at any instant. An account created just before that would remain
 engine therefore creates accounts in this order:
 
     intent = engine.system.intend(request, Secret(SECRET.name, ttl=role.ttl, internal={"user": name}), wait_seconds=10)
-    await intent.begin()        # store what will be created, and how to revoke it
-    ...                         # external: begin a transaction that the system aborts after `wait_seconds`
-    await intent.check()        # this node is still active, and revocation of the account has not started
-    ...                         # external: create the account and commit
+    async with Creation(intent) as creation:                # store what will be created, and how to revoke it
+        await creation.send(lambda: add_user(name))         # check the intent, then change the external system
     return await intent.settle({"username": name, "password": password})    # store the lease, build the response
 
 `intend` computes the lease and rejects callers who cannot hold one, so `lease_id`, `ttl` and `expire_time` are known
-before anything exists. `begin` may run concurrently with any uncommitted work in the external system: only the commit
-has to follow `check`.
+before anything exists. `Creation` calls the intent's `begin`, `check` and `drop`. Work that changes nothing, such as a
+lookup or an uncommitted transaction, needs no `send` and overlaps with storing the intent.
 
-Errors need no cleanup code. A minute later, whichever node is then active revokes an unsettled intent through the
-`revoke` handler of its `SecretType`. If it is certain that nothing was created, or that nothing remains, `drop` avoids
-that revocation.
+Errors need no cleanup code. When the intent is due, whichever node is then active revokes it through the `revoke`
+handler of its `SecretType`. If it is certain that nothing was created, or that nothing remains, `Creation` drops the
+intent and so avoids that revocation.
 
 The revoking node first stores its claim and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
 after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
@@ -29,11 +27,23 @@ A secret that the engine keeps in the store needs neither `begin` nor `check`: `
 lease.
 """
 
-from collections.abc import Callable
-from typing import Any, Protocol
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from types import TracebackType
+from typing import Any, Final, Protocol, Self, TypeVar
 
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
+
+T = TypeVar("T")
+
+DUE_SECONDS: Final = 60.0
+"""The default delay until an unsettled intent is revoked. It must exceed the duration of the creation."""
+
+REJECTIONS: Final = (BadRequest, SystemRejected)
+"""The errors that show that an external call had no effect, unless the engine names others."""
 
 Write = Callable[[Transaction], None]
 """Writes the engine's own records in the same commit. It receives the transaction scoped to the engine's view."""
@@ -69,3 +79,66 @@ class Intent(Protocol):
 
     async def drop(self, write: Write | None = None) -> None:
         """Delete the intent, because nothing was created or nothing remains."""
+
+
+class Creation:
+    """Runs the external calls that create a secret under its intent, and cleans up after a rejected call.
+
+    After an error, the intent is dropped if no call can have taken effect. If a call raises one of `rejections` after
+    earlier calls succeeded, `undo` deletes what they created, and the intent is dropped too. In every other case the
+    outcome is unknown, and the intent stays for revocation. `on_begin` and `on_drop` write the engine's own records.
+    """
+
+    def __init__(
+        self,
+        intent: Intent,
+        *,
+        undo: Callable[[], Awaitable[object]] | None = None,
+        rejections: tuple[type[Exception], ...] = REJECTIONS,
+        on_begin: Write | None = None,
+        on_drop: Write | None = None,
+    ) -> None:
+        self._intent = intent
+        self._undo = undo
+        self._rejections = rejections
+        self._on_begin = on_begin
+        self._on_drop = on_drop
+        self._has_created = False
+        self._is_outcome_unknown = False
+
+    async def __aenter__(self) -> Self:
+        """Start to store the intent."""
+        self._storing = asyncio.ensure_future(self._intent.begin(self._on_begin))
+        return self
+
+    async def send(self, call: Callable[[], Awaitable[T]]) -> T:
+        """Run a call that changes the external system, once the intent is durable and has been checked."""
+        await self._storing
+        await self._intent.check()
+        was_unknown, self._is_outcome_unknown = self._is_outcome_unknown, True
+        try:
+            result = await call()
+        except self._rejections:
+            self._is_outcome_unknown = was_unknown
+            raise
+        self._has_created, self._is_outcome_unknown = True, was_unknown
+        return result
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        """Wait until the intent is stored, and clean up after an error."""
+        if error is None:
+            await self._storing
+            return
+        await asyncio.gather(self._storing, return_exceptions=True)
+        if isinstance(error, Exception) and not self._is_outcome_unknown:
+            with suppress(RequestError, *self._rejections):  # the intent stays, and is revoked when it is due
+                await self._clean_up(error)
+
+    async def _clean_up(self, error: Exception) -> None:
+        if self._has_created:
+            if self._undo is None or not isinstance(error, self._rejections):
+                return
+            await self._undo()
+        await self._intent.drop(self._on_drop)

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeVar
 
 from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.intents import Intent
+from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret
@@ -70,11 +70,13 @@ class SystemView(Protocol):
         system: str = "",
         wait_seconds: float = 0.0,
         again_seconds: float = 0.0,
+        due_seconds: float = DUE_SECONDS,
     ) -> Intent:
         """Prepare the lease of a secret that the engine is about to create for a request; see `sdk/intents.py`.
 
         `system` names the external system that will hold the secret, if the mount has several, so that revocations wait
-        only for their own system. Raises PermissionDenied or BadRequest if the caller cannot hold a lease.
+        only for their own system. An intent that is not settled after `due_seconds` is revoked. Raises
+        PermissionDenied or BadRequest if the caller cannot hold a lease.
         """
 
     def has_lease(self, lease_id: str) -> bool:

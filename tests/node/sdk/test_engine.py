@@ -61,7 +61,7 @@ async def test_a_late_answer_is_not_taken_for_the_next(node, server, monkeypatch
     await node.ask("update", "accounts/roles/other", group="nobody")
     server.may_answer.clear()
     with monkeypatch.context() as patched:
-        patched.setattr(example_engine, "ANSWER_SECONDS", 0.1)
+        patched.setattr(example_engine, "RESPONSE_TIMEOUT_SECONDS", 0.1)
         assert isinstance(await node.refusal("read", "accounts/creds/other"), SystemUnreachable)
     server.may_answer.set()
     node.time += 1

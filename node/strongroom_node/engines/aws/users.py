@@ -7,6 +7,7 @@ call, and its revocation removes whatever exists by then: see `sdk/intents.py`.
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Final
 from xml.etree import ElementTree as ET
 
@@ -21,9 +22,10 @@ from strongroom_node.engines.aws.engine import (
     translate_rejection,
 )
 from strongroom_node.sdk.aws import MISSING, AWSErrorResponse, describe_aws_error
+from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, Unavailable, UpstreamFailed
-from strongroom_node.sdk.intents import Intent
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
+from strongroom_node.sdk.intents import REJECTIONS, Creation
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
@@ -36,8 +38,9 @@ SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 PROPAGATION_SECONDS_MAX: Final = 60.0
 """IAM is eventually consistent: "no such user" is conclusive only this long after the user's creation."""
 
-PROPAGATION_BACKOFF_SECONDS: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
-"""Backoff in seconds between retries while a new user is not yet visible."""
+PROPAGATION_BACKOFF: Final = Backoff(0.25)
+PROPAGATION_RETRIES_MAX: Final = 5
+"""The retries while a new user is not yet visible. They take eight seconds in all."""
 
 _Call = tuple[str, dict[str, str]]
 
@@ -57,19 +60,12 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    await intent.begin()
-    is_made = False
+    undo = partial(_delete_user, engine, user, made_at)
     try:
-        for action, parameters in plan_creation_calls(user, name, role):
-            answer = await _send_creation_call(engine, intent, action, parameters)
-            is_made = True
-    except Unavailable:
-        raise  # the outcome of the call is unknown
-    except (AWSErrorResponse, RequestError) as error:
-        with suppress(AWSErrorResponse, RequestError):  # on failure, the intent revokes the user later
-            if is_made:
-                await _delete_user(engine, user, made_at)
-            await intent.drop()
+        async with Creation(intent, undo=undo, rejections=(AWSErrorResponse, *REJECTIONS)) as creation:
+            for action, parameters in plan_creation_calls(user, name, role):
+                answer = await _send_creation_call(engine, creation, action, parameters)
+    except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     key = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey"}
     shown = {field: answer.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in key.items()}
@@ -77,19 +73,18 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
 
 
 async def _send_creation_call(
-    engine: AWSSecretsEngine, intent: Intent, action: str, parameters: dict[str, str]
+    engine: AWSSecretsEngine, creation: Creation, action: str, parameters: dict[str, str]
 ) -> ET.Element:
     """Send one creation call, retrying for a few seconds while the new user is not yet visible."""
-    for pause in PROPAGATION_BACKOFF_SECONDS:
-        await intent.check()
+    call = partial(engine.call_iam, "make", action, **parameters)
+    for failures in range(1, PROPAGATION_RETRIES_MAX + 1):
         try:
-            return await engine.call_iam("make", action, **parameters)
+            return await creation.send(call)
         except AWSErrorResponse as error:
             if error.code != MISSING or parameters["UserName"] not in error.reason:
                 raise
-            await asyncio.sleep(pause)
-    await intent.check()
-    return await engine.call_iam("make", action, **parameters)
+            await asyncio.sleep(PROPAGATION_BACKOFF.compute_delay(failures))
+    return await creation.send(call)
 
 
 def plan_creation_calls(user: str, name: str, role: Role) -> Iterator[_Call]:

@@ -1,9 +1,9 @@
 """Dynamic credentials: create, renew and revoke leased database users."""
 
-import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import methodcaller
 from typing import Any, Final
 
@@ -15,9 +15,9 @@ from strongroom_node.engines.database.roles import require_allowed
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
+from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.intents import Intent, Write
+from strongroom_node.sdk.intents import Creation
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -79,19 +79,20 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
         if source.get(key) is not None:
             raise BadRequest(format_multierror(f'user "{username}" already exists'))
 
-    def note(tx: Transaction) -> None:
+    def reserve_name(tx: Transaction) -> None:
         if CONFIGS.get(tx, role.db_name) is None:  # deleted meanwhile, and not retained to revoke this user
             raise BadRequest(f'the connection "{role.db_name}" was deleted')
         require_free(tx)
         tx.put(key, intent.lease_id.encode())
 
     require_free(engine.view)  # reject a duplicate name without a database login
-    # Storing the intent and any remaining hashing take milliseconds, so they overlap with the start of the change.
-    creation = asyncio.ensure_future(_build_creation(engine, database, role, values, verifier))
-    stored = asyncio.ensure_future(intent.begin(note))
-    await _create_user(
-        database, intent, creation, stored, mark, lambda tx: delete_user_entries(tx, role.db_name, [username])
+    creation = Creation(
+        intent,
+        rejections=(StatementRejected,),
+        on_begin=reserve_name,
+        on_drop=lambda tx: delete_user_entries(tx, role.db_name, [username]),
     )
+    await _create_user(database, creation, partial(_build_creation, engine, database, role, values, verifier), mark)
     secret.internal.pop("mark", None)
     response = await intent.settle({"password": password, "username": username})
     if await engine.uses_scram_verifier(database):
@@ -114,35 +115,16 @@ async def _build_creation(
 
 
 async def _create_user(
-    database: Database,
-    intent: Intent,
-    creation: asyncio.Future[UserChange],
-    stored: asyncio.Future[None],
-    mark: str,
-    forget: Write,
+    database: Database, creation: Creation, build: Callable[[], Awaitable[UserChange]], mark: str
 ) -> None:
-    """Create the user. If it was certainly not created, drop the intent and apply `forget` in the same write.
-
-    `creation` yields the statements. `stored` completes when the intent is durable; nothing is committed in the
-    database before that.
-    """
-    is_sent = False
+    """Create the user. Its statements are built and run, uncommitted, while the intent is being stored."""
     try:
-        async with database.open_change() as ask:
-            change = await creation
-            await ask("draft", lambda session: session.prepare_user(change, mark))
-            await stored
-            await intent.check()
-            is_sent = True
-            await ask("make", lambda session: session.create_user(change, mark))
-    except RequestError as error:
-        if not is_sent or isinstance(error, StatementRejected):
-            await asyncio.gather(creation, stored, return_exceptions=True)  # the write may still be in flight
-            await intent.drop(forget)
-        if isinstance(error, StatementRejected):
-            text = "; ".join(error.messages)
-            raise BadRequest(format_multierror(f"failed to execute query: {text}")) from None
-        raise
+        async with creation, database.open_change() as call:
+            change = await build()
+            await call("draft", lambda session: session.prepare_user(change, mark))
+            await creation.send(lambda: call("make", lambda session: session.create_user(change, mark)))
+    except StatementRejected as error:
+        raise BadRequest(format_multierror(f"failed to execute query: {'; '.join(error.messages)}")) from None
 
 
 def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Database]:

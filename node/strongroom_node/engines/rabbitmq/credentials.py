@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.engines.rabbitmq.config import generate_username
@@ -14,8 +15,9 @@ from strongroom_node.engines.rabbitmq.engine import (
     Role,
 )
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.intents import Creation
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -43,18 +45,9 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     await _require_unused_name(engine, user)
-    await intent.begin()
-    try:
+    async with Creation(intent, undo=partial(_delete_user, engine, user)) as creation:
         for path, body in plan_creation_requests(user, password, role):
-            await intent.check()
-            await engine.call_api("make", "PUT", *path, body=body)
-    except Unavailable:
-        raise  # the outcome is unknown
-    except RequestError:
-        with suppress(RequestError):  # on failure, the intent deletes the user later
-            await _delete_user(engine, user)
-            await intent.drop()
-        raise
+            await creation.send(partial(engine.call_api, "make", "PUT", *path, body=body))
     return await intent.settle({"username": user, "password": password})
 
 

@@ -6,6 +6,7 @@ import json
 import pytest
 
 from strongroom_node.engines.aws import users
+from strongroom_node.sdk.backoff import Backoff
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 pytestmark = pytest.mark.integration
@@ -134,7 +135,8 @@ async def test_a_lease_that_ends_before_aws_shows_its_user(node, aws, moto):
 
 
 async def test_the_making_goes_on_when_aws_finds_the_new_user(node, aws, monkeypatch):
-    monkeypatch.setattr(users, "PROPAGATION_BACKOFF_SECONDS", (0.0, 0.0))
+    monkeypatch.setattr(users, "PROPAGATION_BACKOFF", Backoff(0))
+    monkeypatch.setattr(users, "PROPAGATION_RETRIES_MAX", 2)
     aws.begin(n2="NoSuchEntity", n4="NoSuchEntity", n5="NoSuchEntity")
     await node.ask("read", "aws/creds/s3")
     assert aws.actions == [MAKING[0], *[MAKING[1]] * 2, *[MAKING[2]] * 3, *MAKING[3:]]

@@ -1,0 +1,106 @@
+"""The stable API for secrets engines and auth methods. `docs/writing-an-engine.md` describes its use.
+
+A name in `__all__` keeps working in later releases.
+"""
+
+from strongroom_node.sdk.backoff import Backoff
+from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    CredentialsInvalid,
+    Internal,
+    NotFound,
+    PermissionDenied,
+    RequestError,
+    SystemRejected,
+    SystemUnreachable,
+    Unavailable,
+    UpstreamFailed,
+)
+from strongroom_node.sdk.fields import (
+    Bool,
+    Duration,
+    Field,
+    Ignored,
+    Int,
+    KeyValue,
+    Map,
+    Name,
+    StringList,
+    Text,
+    Unsupported,
+)
+from strongroom_node.sdk.intents import Creation, Intent
+from strongroom_node.sdk.login import Login, Renewal
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Auth, Response, Secret, listing
+from strongroom_node.sdk.system import SystemView
+from strongroom_node.sdk.tasks import TaskType
+from strongroom_node.sdk.token_fields import TOKEN_FIELDS, TokenParams, parse_token_params
+from strongroom_node.sdk.usernames import UsernameTemplate
+from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context, parse_base_url
+from strongroom_storage.crypto.entropy import random_base62
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+__all__ = [
+    "TOKEN_FIELDS",
+    "Auth",
+    "Backoff",
+    "BadRequest",
+    "Bool",
+    "Creation",
+    "CredentialsInvalid",
+    "Duration",
+    "Engine",
+    "EngineType",
+    "Field",
+    "Ignored",
+    "Int",
+    "Intent",
+    "Internal",
+    "KeyValue",
+    "Login",
+    "Map",
+    "Mount",
+    "MountContext",
+    "Name",
+    "NotFound",
+    "Operation",
+    "Path",
+    "PermissionDenied",
+    "Records",
+    "Renewal",
+    "Request",
+    "RequestError",
+    "Response",
+    "Secret",
+    "SecretType",
+    "StorageView",
+    "StringList",
+    "SystemRejected",
+    "SystemUnreachable",
+    "SystemView",
+    "TaskType",
+    "Text",
+    "TokenParams",
+    "Transaction",
+    "Unavailable",
+    "Unsupported",
+    "UpstreamFailed",
+    "UsernameTemplate",
+    "WebClient",
+    "WebFailed",
+    "WebResponse",
+    "Where",
+    "apply_request_fields",
+    "create_tls_context",
+    "listing",
+    "parse_base_url",
+    "parse_token_params",
+    "random_base62",
+    "with_whole_seconds",
+]
