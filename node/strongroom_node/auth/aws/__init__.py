@@ -2,7 +2,7 @@
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import AWSAuthEngine
-from strongroom_node.sdk import aws_rotation
+from strongroom_node.sdk import aws_rotation, root_rotation
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -21,7 +21,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     renew_login=login.renew,
-    tasks=(aws_rotation.TASK,),
+    tasks=(root_rotation.TASK,),
     periodic=lists.run_periodic_tidy,
     help="The caller signs a GetCallerIdentity request, which this method sends to AWS STS to verify the "
     "caller's identity.",

@@ -4,7 +4,7 @@ from strongroom_node.engines.aws import config, credentials, roles, static_roles
 from strongroom_node.engines.aws.engine import ROOT, AWSSecretsEngine
 from strongroom_node.engines.aws.sessions import SESSION
 from strongroom_node.engines.aws.users import USER
-from strongroom_node.sdk import aws_rotation
+from strongroom_node.sdk import aws_rotation, root_rotation
 from strongroom_node.sdk.engine import EngineType
 
 ENGINE = EngineType(
@@ -13,7 +13,7 @@ ENGINE = EngineType(
     make=AWSSecretsEngine,
     paths=(*config.PATHS, *aws_rotation.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS),
     secrets=(USER, SESSION),
-    tasks=(aws_rotation.TASK, static_roles.TASK),
+    tasks=(root_rotation.TASK, static_roles.TASK),
     connections=lambda engine: () if ROOT.get(engine.view) is None else ("",),
     help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
     "it when the lease expires, or requests temporary credentials from STS. A role selects the "
