@@ -1,1 +1,1 @@
-"""A cluster over one PostgreSQL database, which stores the ordered log and snapshots of the state."""
+"""The PostgreSQL dialect of the database storage."""

@@ -9,15 +9,11 @@ built-in one. Tables are therefore named with their schema.
 from dataclasses import dataclass, fields
 from typing import Final
 
-from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.database.port import FETCH_BYTES_MAX, FETCH_ENTRIES_MAX, TERM_STEP_MAX, TablePrefixInvalid
 from strongroom_cluster.formats import LATEST_FORMAT
 
 NAME_BYTES_MAX: Final = 56
 """PostgreSQL truncates names to 63 bytes, and the longest suffix is `_states`."""
-
-ENTRIES_MAX: Final = 64
-FETCH_BYTES_MAX: Final = 16 << 20
-"""The size limit of one fetch. The first entry is always returned, and is at most the size of a command."""
 
 # Dead rows come from updates of the leader row and from bulk deletes. Their number is unrelated to the table size, so
 # autovacuum uses a fixed threshold.
@@ -37,10 +33,6 @@ ALTER TABLE {{log}} ALTER COLUMN data SET STORAGE EXTERNAL;
 ALTER TABLE {{state}} ALTER COLUMN data SET STORAGE EXTERNAL;
 INSERT INTO {{lead}} VALUES (0, '', '', clock_timestamp(), 0, NULL, gen_random_uuid(), {{format}});
 """
-
-
-class TablePrefixInvalid(ClusterError):
-    """The `table` setting is not a valid prefix for table names."""
 
 
 def quote_identifier(name: str) -> str:
@@ -100,7 +92,7 @@ _SEEN: Final = (
 _ENTRIES: Final = (
     "e.index, e.term AS entry_term, e.data FROM {lead} AS l"
     " LEFT JOIN (SELECT *, sum(octet_length(data)) OVER (ORDER BY index) - octet_length(data) AS before"
-    f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {ENTRIES_MAX}) AS f) AS e"
+    f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {FETCH_ENTRIES_MAX}) AS f) AS e"
     f" ON e.before < {FETCH_BYTES_MAX} ORDER BY e.index"
 )
 _OWN_SESSION: Final = (
@@ -117,9 +109,7 @@ _LOCKS: Final = (
     "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 )
-# Terms increase by a random step. If histories diverge, as when a lagging replica is promoted, they share no later
-# term, so a local copy of one is detected as not matching the other.
-_NEXT_TERM: Final = "term + 1 + floor(random() * 1000000)::bigint"
+_NEXT_TERM: Final = f"term + 1 + floor(random() * {TERM_STEP_MAX})::bigint"
 
 
 _TEMPLATES: Final = Statements(
@@ -132,7 +122,7 @@ _TEMPLATES: Final = Statements(
         "SELECT l.history::text, l.format, "
         + _LAST
         + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
-        " (SELECT max(term) FROM {states} WHERE index = $1)) AS term, current_setting('fsync') AS fsync,"
+        " (SELECT max(term) FROM {states} WHERE index = $1)) AS term,"
         " current_setting('synchronous_standby_names') AS standbys,"
         f" pg_advisory_lock_shared({_FORMAT_CLASS << 32} + $4::int) AS format_lock,"
         f" pg_advisory_lock_shared({_NODE.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"

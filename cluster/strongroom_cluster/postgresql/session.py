@@ -1,202 +1,193 @@
-"""Database sessions: their settings, timeouts and error classification."""
+"""The operations of the ordered log on PostgreSQL. Each is one statement of `schema.py`."""
 
-import asyncio
-import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
-import asyncpg
 import structlog
 
-from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
+from strongroom_cluster.database.port import BATCH_BYTES_MAX, DatabaseRejected, EntryStatus, LogEntry, StoredSnapshot
+from strongroom_cluster.postgresql.connection import PostgresqlConnection
+from strongroom_cluster.postgresql.schema import Statements, build_statements
 
 _log = structlog.get_logger("strongroom.postgresql")
 
-CONNECT_TIMEOUT_SECONDS: Final = 2.0
-QUERY_TIMEOUT_SECONDS: Final = 3.0
-"""The timeout of every statement, far above what the largest needs. It also bounds the wait for a lost standby."""
-CREATE_TIMEOUT_SECONDS: Final = 30.0
-
-# The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
-# node that has vanished. A setting that the server does not know is skipped.
-_SETTINGS: Final = {
-    "synchronous_commit": "on",
-    "default_transaction_isolation": "read committed",
-    "client_min_messages": "warning",
-    "statement_timeout": "0",
-    "lock_timeout": "0",
-    "idle_session_timeout": "0",
-    "tcp_keepalives_idle": "5",
-    "tcp_keepalives_interval": "2",
-    "tcp_keepalives_count": "3",
-    "jit": "off",
-}
-# The first query of a session runs under the role's search path, so it names everything with its schema.
-_SEARCH_PATH: Final = "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[]"
-_PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
-_BACKEND: Final = "SELECT pg_catalog.pg_backend_pid()"
-_PROBE_ORDER: Final = (0, 0, 1, 1, 0, 1, 0)
-_SET: Final = (
-    "SELECT set_config(s.name, v.value, false) FROM pg_settings AS s"
-    " JOIN unnest($1::text[], $2::text[]) AS v(name, value) ON v.name = s.name"
-)
-_DISK_FULL: Final = "53100"
-_READ_ONLY: Final = "25006"  # another server is now the primary
-# The errors of a connection that breaks during use. The driver does not always mark it as closed.
-_BROKEN: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
+_LOCK: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
+# Rows deleted per statement, so that no statement runs long.
+_DELETE_ENTRIES_MAX: Final = 1000
+_DELETE_PARTS_MAX: Final = 64
 
 
-class DatabaseUnreachable(ClusterError):
-    """The connection was lost or timed out. The statement may have been committed."""
+@dataclass(slots=True)
+class SessionContext:
+    """The state that all sessions of a node share."""
+
+    table: str
+    may_create: bool
+    process: int  # a random ID of this process
+    statements: Statements  # usable once `create_tables` has found the schema
+    has_standbys: bool = False
+    has_warned_of_proof: bool = False
 
 
-class DatabaseRejected(ClusterError):
-    """The database rejected the request, and nothing was changed. `is_full` means that it is out of disk space."""
+class PostgresqlSession:
+    """The `DatabaseSession` of PostgreSQL; see there for the contract of each operation."""
 
-    def __init__(self, reason: str, *, is_full: bool = False) -> None:
-        super().__init__(reason)
-        self.is_full = is_full
+    batch_bytes_max = BATCH_BYTES_MAX
 
-
-class PoolerUnsupported(DatabaseRejected):
-    """A connection pooler shares backends between clients. Retrying cannot help."""
-
-
-class DatabaseSession:
-    """One connection, used by one task at a time. It is closed after `DatabaseUnreachable`."""
-
-    def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
-        self.server = server
-        self.schemas: list[str] = []
-        """The search path that the role or the URL gave the session, before it was pinned."""
+    def __init__(
+        self, connection: PostgresqlConnection, context: SessionContext, node_id: str, risks: Sequence[str]
+    ) -> None:
+        self.risks = risks
         self._connection = connection
-        self._warning = ""
-        connection.add_log_listener(self._record_warning)
+        self._query = connection.query
+        self._context = context
+        self._sql = context.statements
+        self._node_id = node_id
 
     @property
     def is_open(self) -> bool:
         """Return whether the connection is open."""
-        return not self._connection.is_closed()
-
-    @property
-    def announced_pid(self) -> int:
-        """Return the backend's process ID as sent at login. A pooler sends a fake one."""
-        return int(self._connection.get_server_pid())
-
-    async def query(
-        self, query: str, *arguments: object, seconds: float = QUERY_TIMEOUT_SECONDS
-    ) -> "list[asyncpg.Record]":
-        """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
-
-        A query is never canceled, because the server would then report a commit that its standby may not have. The
-        connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
-        """
-        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
-        try:
-            rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
-        except asyncpg.PostgresError as error:
-            is_over = self._connection.is_closed() or error.sqlstate == _READ_ONLY
-            if is_over or getattr(error, "severity_en", "ERROR") != "ERROR":
-                self.terminate()
-                raise DatabaseUnreachable(f"{self.server}: {error}") from error
-            raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
-        except _BROKEN as error:
-            self.terminate()
-            raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
-        except BaseException:
-            self.terminate()
-            raise
-        finally:
-            timer.cancel()
-        if self._warning:
-            self.terminate()
-            raise DatabaseUnreachable(f"{self.server}: {self._warning}")
-        return rows
-
-    async def create_if_missing(self, lock: int, create: str, find: str, *arguments: object) -> None:
-        """Run the script `create` unless the query `find` returns a row.
-
-        Raises DatabaseUnreachable or DatabaseRejected.
-        """
-        try:
-            async with asyncio.timeout(CREATE_TIMEOUT_SECONDS), self._connection.transaction():
-                await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
-                if not await self._connection.fetch(find, *arguments):
-                    await self._connection.execute(create)
-        except (asyncpg.PostgresError, *_BROKEN) as error:
-            self.terminate()
-            refusal = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
-            raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
+        return self._connection.is_open
 
     def terminate(self) -> None:
-        """Terminate the connection. Idempotent."""
+        """Close the connection immediately."""
         self._connection.terminate()
 
-    def _record_warning(self, _connection: object, message: Any) -> None:
-        if message.severity_en == "WARNING":
-            self._warning = str(message.message)
+    async def create_tables(self) -> None:
+        """Find the tables on the role's search path, or create them in its first schema."""
+        find, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
+        if not (rows := await self._query(find, schemas)):
+            if not context.may_create:
+                raise DatabaseRejected("the tables do not exist, and skip_create_table prevents creating them")
+            if not schemas:
+                raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
+            script = build_statements(context.table, schemas[0]).create
+            await self._connection.create_if_missing(_LOCK, script, find, schemas)
+            _log.info("tables made", server=self._connection.server)
+            rows = await self._query(find, schemas)
+        self._sql = context.statements = build_statements(context.table, rows[0][0])
+
+    async def register(self, index: int, node_format: int) -> LogExtent:
+        """Take the advisory locks that name this node and its format, and show that the session can commit."""
+        row = (await self._query(self._sql.prepare, index, self._node_id, self._context.process, node_format))[0]
+        if row["standbys"]:
+            await self._run_proving_query(self._sql.prove)
+        return LogExtent(row["history"], row["last_index"], row["term"], row["format"])
+
+    async def claim_node_id(self) -> str | None:
+        """Look for the advisory lock of another process with this node's ID."""
+        twins = await self._query(self._sql.twins, self._context.process, self._node_id)
+        return (twins[0]["host"] or "") if twins else None
+
+    async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
+        """Raise the format if the advisory locks show that all nodes read it."""
+        return bool(await self._query(self._sql.upgrade_format, term, number, list(node_ids)))
+
+    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
+        """Read the leader row."""
+        sql = self._sql
+        rows = await (self._read(sql.look, sql.look_and_prove) if proves else self._query(sql.look))
+        return _parse_leader_row(rows[0])
+
+    async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
+        """Read the leader row and the next entries in one statement."""
+        rows = await self._read(self._sql.fetch, self._sql.fetch_and_prove, after)
+        entries = [LogEntry(row["index"], row["entry_term"], row["data"]) for row in rows if row["index"] is not None]
+        return _parse_leader_row(rows[0]), entries
+
+    async def _read(self, query: str, proving_query: str, *arguments: object) -> list[Any]:
+        """Run `query`, or `proving_query` if the server has synchronous standbys, which it may get at any time."""
+        rows = [] if self._context.has_standbys else await self._query(query, *arguments)
+        if not rows or rows[0]["standbys"]:
+            rows = await self._run_proving_query(proving_query, *arguments)
+        self._context.has_standbys = bool(rows[0]["standbys"])
+        return rows
+
+    async def _run_proving_query(self, query: str, *arguments: object) -> list[Any]:
+        try:
+            return await self._query(query, *arguments)
+        except DatabaseRejected as error:
+            self._context.has_standbys = False  # the operator may remove them instead of granting the privilege
+            if not self._context.has_warned_of_proof:
+                self._context.has_warned_of_proof = True
+                reason = f"reads fail, since with synchronous standbys they must commit (see grants.sql): {error}"
+                _log.warning(reason)
+            raise
+
+    async def take_leadership(self, term: int, address: str) -> int:
+        """Start a term if leadership is free."""
+        rows = await self._query(self._sql.take, term, self._node_id, address, LEASE_SECONDS)
+        return int(rows[0]["term"]) if rows else 0
+
+    async def raise_term(self, term: int) -> int:
+        """Continue this node's leadership in a new term."""
+        rows = await self._query(self._sql.raise_term, term)
+        return int(rows[0]["term"]) if rows else 0
+
+    async def renew(self, term: int) -> bool:
+        """Renew the lease."""
+        return bool(await self._query(self._sql.renew, term))
+
+    async def release(self, term: int) -> None:
+        """Mark leadership as free."""
+        await self._query(self._sql.release, term)
+
+    async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
+        """Renew the lease and insert the entries."""
+        return bool(await self._query(self._sql.append, term, list(range(first, first + len(entries))), list(entries)))
+
+    async def find_entry(self, index: int) -> EntryStatus:
+        """Return what the database has at an index."""
+        return EntryStatus(*(await self._query(self._sql.find, index))[0])
+
+    async def measure_log(self, after: int) -> int:
+        """Return the total size of the entries above an index."""
+        return int((await self._query(self._sql.size, after))[0][0])
+
+    async def find_latest_snapshot(self) -> StoredSnapshot | None:
+        """Return the latest committed snapshot."""
+        rows = await self._query(self._sql.newest)
+        return StoredSnapshot(*rows[0]) if rows else None
+
+    async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
+        """Store one part of a snapshot."""
+        await self._query(self._sql.put_part, snapshot_id, number, data)
+
+    async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
+        """Return one part of a snapshot."""
+        rows = await self._query(self._sql.get_part, snapshot_id, number)
+        return rows[0]["data"] if rows else None
+
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
+        """Commit a snapshot if all its parts exist."""
+        return bool(await self._query(self._sql.keep_state, term, *snapshot))
+
+    async def find_surplus(self, size: int) -> int:
+        """Return the last index that is not among the latest `size` bytes of the log."""
+        return int((await self._query(self._sql.surplus, size))[0][0])
+
+    async def delete_entries(self, term: int, last: int) -> bool:
+        """Delete one batch of entries."""
+        return bool(await self._query(self._sql.drop_entries, term, last, _DELETE_ENTRIES_MAX))
+
+    async def delete_old_snapshots(self, term: int) -> None:
+        """Delete all snapshots except the latest."""
+        await self._query(self._sql.drop_states, term)
+
+    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
+        """Delete one batch of orphaned parts."""
+        return bool(await self._query(self._sql.drop_parts, term, _DELETE_PARTS_MAX, list(uploading)))
 
 
-async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) -> DatabaseSession:
-    """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
-    session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
-    try:
-        session.schemas = (await session.query(_SEARCH_PATH))[0][0]
-        await session.query(_PIN_SEARCH_PATH)
-        await session.query(_SET, list(_SETTINGS), list(_SETTINGS.values()))
-    except BaseException:
-        session.terminate()
-        raise
-    return session
-
-
-async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], name: str) -> None:
-    """Check that each connection to a server keeps a backend to itself, as locks and settings need.
-
-    A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
-    one, or rotates them, so that one client sees several. The probe leaves no setting and no prepared statement on a
-    backend that other clients may get. Raises PoolerUnsupported, DatabaseUnreachable or DatabaseRejected.
-    """
-    sessions: list[DatabaseSession] = []
-    try:
-        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        if (await sessions[0].query(_BACKEND))[0][0] == sessions[0].announced_pid:
-            return
-        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        pairs = {(client, (await sessions[client].query(_BACKEND))[0][0]) for client in _PROBE_ORDER}
-    finally:
-        for session in sessions:
-            session.terminate()
-    if not len(pairs) == len({backend for _, backend in pairs}) == len(sessions):
-        raise PoolerUnsupported(
-            f"{sessions[0].server} is a connection pooler in transaction or statement mode: put it in session mode,"
-            " or connect to PostgreSQL directly"
-        )
-
-
-async def _log_in(
-    address: DatabaseAddress, server: tuple[str, int], name: str, **driver_options: int
-) -> DatabaseSession:
-    host, port = server
-    where = f"{host}:{port}"
-    began = time.monotonic()
-    try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
-            connection = await asyncpg.connect(
-                address.url,
-                host=host,
-                port=port,
-                ssl=address.system_tls and address.system_tls.load_context(),
-                target_session_attrs="read-write",
-                server_settings={"application_name": name},
-                **driver_options,
-            )
-    except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
-        raise DatabaseRejected(f"{where}: {error}") from error
-    except TimeoutError as error:
-        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - began:.0f} s") from error
-    except asyncpg.TargetServerAttributeNotMatched as error:
-        raise DatabaseUnreachable(f"{where} is read-only") from error
-    except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:
-        raise DatabaseUnreachable(f"{where}: {error}") from error
-    return DatabaseSession(connection, where)
+def _parse_leader_row(row: Any) -> LeaderRow:
+    return LeaderRow(
+        row["term"],
+        row["holder"],
+        row["address"],
+        row["silence_seconds"],
+        row["is_connected"],
+        row["last_index"],
+        row["format"],
+    )

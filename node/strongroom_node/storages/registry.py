@@ -1,12 +1,13 @@
 """The registry of storage types, and the interface for opening one."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from strongroom_cluster.database.port import DatabaseDialect
     from strongroom_cluster.forwarding.outcome import ForwardHandler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
@@ -49,6 +50,8 @@ class StorageType:
     summary: str
     open: Callable[[StorageContext], OpenedStorage]
     """Opens the storage. Raises StorageError, or ConfigInvalid for invalid settings."""
+    build_dialect: Callable[[Mapping[str, Any]], "DatabaseDialect"] | None = None
+    """Builds the dialect from the stanza's settings, if the storage is a database. Raises ClusterError."""
 
 
 def find_storage(kind: str) -> StorageType:

@@ -6,12 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.database.store import DatabaseSettings
+from strongroom_cluster.database.transfer import import_state_into_database, open_database_state
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.postgresql.address import parse_connection_url
-from strongroom_cluster.postgresql.schema import build_statements
-from strongroom_cluster.postgresql.store import PostgresqlSettings
-from strongroom_cluster.postgresql.transfer import import_state_into_database, open_database_state
 from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.store import open_store
@@ -19,6 +16,7 @@ from strongroom_cluster.transfer import ExportedState, TransferRejected, import_
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.membership import build_raft_settings
+from strongroom_node.storages.database import build_dialect
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-node cluster to apply the rest of its log."""
@@ -94,29 +92,22 @@ async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:
     import_state_into_directory(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
 
 
-def _build_database_settings(config: ServerConfig) -> PostgresqlSettings:
+def _build_database_settings(config: ServerConfig) -> DatabaseSettings:
     given = {} if config.storage is None else config.storage.settings
-    table = given.get("table") or "strongroom"
-    try:
-        build_statements(table)
-        address = parse_connection_url(given.get("connection_url", ""))
-    except ClusterError as error:
-        raise ConfigInvalid(f'storage "postgresql": {error}') from error
-    may_create = not given.get("skip_create_table", False)
     retries_max = given.get("max_connect_retries", 1)
-    return PostgresqlSettings(
-        "operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", address, table, may_create, retries_max
-    )
+    return DatabaseSettings("operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", build_dialect(config), retries_max)
 
 
-async def _import_into_postgresql(config: ServerConfig, state: ExportedState) -> None:
+async def _import_into_database(config: ServerConfig, state: ExportedState) -> None:
     await import_state_into_database(_build_database_settings(config), state)
 
 
+_DATABASE: Final = StorageTransfer(
+    lambda config: open_database_state(_build_database_settings(config)), _import_into_database
+)
+
 TRANSFERS: Final = {
     "file": StorageTransfer(_open_file_state, _import_into_file_storage),
-    "postgresql": StorageTransfer(
-        lambda config: open_database_state(_build_database_settings(config)), _import_into_postgresql
-    ),
+    "postgresql": _DATABASE,
     "raft": StorageTransfer(_open_raft_state, _import_into_raft),
 }

@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import asyncpg
 import pytest
-from cluster.postgresql.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, until, write
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
@@ -19,10 +19,11 @@ from support.released import PROJECT, ReleaseMissing, unpack
 from support.server import free_port
 from support.standby import ask, standby_of
 
+from strongroom_cluster.database import connector
+from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.postgresql import database
 from strongroom_cluster.postgresql.address import parse_connection_url
-from strongroom_cluster.postgresql.session import DatabaseUnreachable, connect
+from strongroom_cluster.postgresql.connection import connect
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
 pytestmark = pytest.mark.integration
@@ -83,6 +84,15 @@ async def test_a_password_may_contain_an_at_sign(postgres):
     assert (await session.query("SELECT current_user::text"))[0][0] == role
     session.terminate()
     await asyncio.sleep(0)  # let the transport close
+
+
+async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
+    """So PostgreSQL says that no standby has a commit; a role or a database may be set to keep warnings to itself."""
+    address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
+    session = await connect(address, address.servers[0], "test")
+    with pytest.raises(DatabaseUnreachable, match="only here"):
+        await session.query("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
+    await asyncio.sleep(0)  # the connection is let go
 
 
 async def test_a_node_starts_while_its_first_host_is_down_and_warns_of_asynchronous_standbys(
@@ -195,7 +205,7 @@ async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: Databa
     old = await harness.start("old", enters=False)
     assert old.barrier.all_read(LATEST_FORMAT)
     assert old.log.members.format == LATEST_FORMAT
-    monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
+    monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
     await new.log.upgrade_format(["new"])
@@ -222,7 +232,7 @@ async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_form
     cluster = DatabaseCluster(tmp_path, harness.url, 1, table=harness.table, binary=command)
     try:
         cluster.start(cluster["n0"])
-        monkeypatch.setattr(database, "LATEST_FORMAT", LATEST_FORMAT + 1)
+        monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
         new = await harness.start("new")
         await (await harness.leader()).log.upgrade_format(["new"])
         assert new.log.members.format == 2

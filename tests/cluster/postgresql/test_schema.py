@@ -1,6 +1,7 @@
 import pytest
 
-from strongroom_cluster.postgresql.schema import TablePrefixInvalid, build_statements, quote_identifier, quote_literal
+from strongroom_cluster.database.port import TablePrefixInvalid
+from strongroom_cluster.postgresql.schema import build_statements, quote_identifier, quote_literal
 
 
 def test_names_are_quoted_whatever_they_hold():

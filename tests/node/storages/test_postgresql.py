@@ -12,7 +12,7 @@ from support.postgres import running_postgres
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.storages.postgresql import _choose_advertised_address, create_private_directory
+from strongroom_node.storages.database import _choose_advertised_address, create_private_directory
 
 
 def shows_backup(cluster: Cluster, node: Node) -> bool:

@@ -1,1 +1,1 @@
-"""The core's view of its cluster: one interface, its implementations for Raft and PostgreSQL, and joining."""
+"""The core's view of its cluster: one interface, its implementations for Raft and databases, and joining."""

@@ -1,20 +1,20 @@
-"""Checks of external dependencies: other cluster nodes, the PostgreSQL storage, and the seal's KMS."""
+"""Checks of external dependencies: other cluster nodes, the storage's database, and the seal's KMS."""
 
 import asyncio
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from strongroom_cluster.database.port import DatabaseDialect, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.address import DatabaseAddress, parse_connection_url
-from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseUnreachable, require_session_mode
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.membership import build_join_targets
 from strongroom_node.server.seals import create_seals
+from strongroom_node.storages.registry import find_storage
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import SealHealth
@@ -45,31 +45,33 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
 
 
 def check_database(config: ServerConfig) -> Iterator[Finding]:
-    """Check that a server of `storage "postgresql"` accepts this node's connections and writes."""
+    """Check that a server of the storage's database accepts this node's connections, and does not lose writes."""
     storage = config.storage
-    if storage is None or storage.type != "postgresql":
+    build_dialect = None if storage is None else find_storage(storage.type).build_dialect
+    if storage is None or build_dialect is None:
         return
     try:
-        address = parse_connection_url(storage.settings["connection_url"])
-        reason = asyncio.run(_probe_database_servers(address))
+        risks = asyncio.run(_probe_database_servers(build_dialect(storage.settings)))
     except ClusterError as error:
-        reason = str(error)
-    if reason:
-        repair = "Start it, or correct connection_url. Its user needs the rights of deploy/postgresql/grants.sql."
-        yield failure("database", reason, repair)
+        grants = f"deploy/{storage.type}/grants.sql"
+        yield failure("database", str(error), f"Start it, or correct the storage stanza. Its user needs {grants}.")
+        return
+    for risk in risks:
+        yield warning("database", risk, "Change the setting that is named.")
 
 
-async def _probe_database_servers(address: DatabaseAddress) -> str:
-    """Return the reasons why no database server is usable, or an empty string if one is."""
+async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
+    """Return the risks of the first usable server. Raises DatabaseUnreachable if there is none."""
     reasons = []
-    for server in address.servers:
+    for server in range(dialect.server_count):
         try:
-            await require_session_mode(address, server, "diagnose")
+            session = await dialect.connect(server, "diagnose")
         except (DatabaseUnreachable, DatabaseRejected) as error:
             reasons.append(str(error))
         else:
-            return ""
-    return "; ".join(reasons)
+            session.terminate()
+            return session.risks
+    raise DatabaseUnreachable("; ".join(reasons))
 
 
 def check_seal(config: ServerConfig) -> Iterator[Finding]:

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
+from strongroom_cluster.formats import OLDEST_FORMAT
+
 LEASE_SECONDS: Final = 3.0
 """The leader's lease duration, by the database's clock. If its process dies, its session closes much sooner."""
 
@@ -19,6 +21,7 @@ class LeaderRow:
     silence_seconds: float  # since the last renewal, by the database's clock; negative if that was set back
     is_connected: bool  # the holder's session exists
     last_index: int
+    format: int = OLDEST_FORMAT  # the latest that all nodes read
 
 
 def is_leadership_free(seen: LeaderRow, missing_seconds: float) -> bool:
@@ -46,6 +49,7 @@ class LogExtent:
     history: str
     last_index: int
     term: int | None  # None if that entry is no longer in the log
+    format: int = OLDEST_FORMAT
 
 
 def describe_divergence(position: CopyPosition, extent: LogExtent, folder: str) -> str:

@@ -6,21 +6,19 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
+from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.leadership import LeaderLease
+from strongroom_cluster.database.local_copy import LocalCopy, open_backend
+from strongroom_cluster.database.log import DatabaseLog
+from strongroom_cluster.database.port import DatabaseDialect, DatabaseSession
+from strongroom_cluster.database.restore import DatabaseRestorer
+from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.postgresql.address import DatabaseAddress
-from strongroom_cluster.postgresql.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
-from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
-from strongroom_cluster.postgresql.leadership import LeaderLease
-from strongroom_cluster.postgresql.local_copy import LocalCopy, open_backend
-from strongroom_cluster.postgresql.log import PostgresqlLog
-from strongroom_cluster.postgresql.restore import DatabaseRestorer
-from strongroom_cluster.postgresql.schema import build_statements
-from strongroom_cluster.postgresql.session import DatabaseSession
-from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
 from strongroom_cluster.raft.certificates import NodeCredentials
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.store import StoreFiles
@@ -28,35 +26,30 @@ from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
-LOCAL_COPY_DIRECTORY = "postgresql"
-"""The local copy's subdirectory in the node's data directory, which leaves another storage's files untouched."""
-
 LOADING_DIRECTORY = "loading"
-"""The subdirectory of `LOCAL_COPY_DIRECTORY` for a snapshot that is being downloaded."""
+"""The subdirectory of the local copy for a snapshot that is being downloaded."""
 
 STAGED_DIRECTORY = "staged"
-"""The subdirectory of `LOCAL_COPY_DIRECTORY` for archives that are being restored."""
+"""The subdirectory of the local copy for archives that are being restored."""
 
 
 @dataclass(frozen=True, slots=True)
-class PostgresqlSettings:
+class DatabaseSettings:
     """The settings of a node: its ID, the bind and advertised addresses of its cluster port, and the database."""
 
     node_id: str
     host: str
     port: int
     address: str  # host:port that the other nodes dial
-    database: DatabaseAddress = field(repr=False)
-    table: str = "strongroom"
-    may_create: bool = True
+    dialect: DatabaseDialect = field(repr=False)
     connect_retries_max: int = 1
     """How often the first connection is retried; 0 for no limit."""
     log_bytes_min: int = LOG_BYTES_MIN
     trailing_entries: int = TRAILING_ENTRIES
 
 
-class PostgresqlStore:
-    """The storage of a node in a PostgreSQL cluster. Create it with `open_postgresql_store`.
+class DatabaseStore:
+    """The storage of a node whose cluster shares a database. Create it with `open_database_store`.
 
     Once started, it follows the database even while sealed. It can lead between `enter` and `leave`, which are called
     each time the node is unsealed and sealed.
@@ -64,11 +57,11 @@ class PostgresqlStore:
 
     def __init__(
         self,
-        settings: PostgresqlSettings,
+        settings: DatabaseSettings,
         files: StoreFiles,
         copy: LocalCopy,
         database: DatabaseConnector,
-        log: PostgresqlLog,
+        log: DatabaseLog,
         answer: ForwardHandler,
         clock: Callable[[], float],
         states: DatabaseSnapshots,
@@ -129,9 +122,7 @@ class PostgresqlStore:
     async def start(self) -> None:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
-            await self._database.create(
-                may_create=self.settings.may_create, retries_max=self.settings.connect_retries_max
-            )
+            await self._database.create_tables(self.settings.connect_retries_max)
             await self._database.claim_node_id(self.settings.address)
             await self.log.start()
         except LocalCopyDiverged as error:
@@ -169,6 +160,7 @@ class PostgresqlStore:
         self._is_closed = True
         await self.leave()
         await self.log.close()
+        await self.settings.dialect.close()
         self.barrier.seal()
         self._states.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
@@ -184,30 +176,27 @@ class PostgresqlStore:
         return await self.peering.forward(leader, self.log.leader_address, header, payload, patience_seconds)
 
 
-def open_postgresql_store(
+def open_database_store(
     path: Path,
-    settings: PostgresqlSettings,
+    settings: DatabaseSettings,
     *,
     on_failure: Callable[[BaseException], None] = lambda _error: None,
     clock: Callable[[], float] = time.time,
     answer: ForwardHandler = reject_request,
-) -> PostgresqlStore:
+) -> DatabaseStore:
     """Open or create a node's local copy in a directory. `start` connects to the database.
 
     `on_failure` is called once if the node must stop. `answer` handles requests that other nodes forward. Raises
-    StoreLocked, StoreCorrupt, or NameInvalid for an invalid table name.
+    StoreLocked or StoreCorrupt.
     """
-    build_statements(settings.table)  # reject a bad name before the directory is locked
-    directory = StoreDirectory(path / LOCAL_COPY_DIRECTORY)
+    directory = StoreDirectory(path / settings.dialect.name)  # which leaves another storage's files untouched
     try:
         backend = open_backend(directory)
     except BaseException:
         directory.unlock()
         raise
     copy = LocalCopy(backend)
-    database = DatabaseConnector(
-        settings.database, settings.table, lambda: copy.position, directory.path, settings.node_id
-    )
+    database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
     lead = LeaderLease(database, settings.node_id, settings.address)
     states = DatabaseSnapshots(database, lambda: lead.term)
     cleaning = LogCompactor(
@@ -234,5 +223,5 @@ def open_postgresql_store(
                     opened.terminate()
             copy.replace(file, is_restored=session is None)
 
-    log = PostgresqlLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
-    return PostgresqlStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)
+    log = DatabaseLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
+    return DatabaseStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)

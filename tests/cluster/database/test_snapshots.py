@@ -1,13 +1,13 @@
 import asyncio
 
 import pytest
-from cluster.postgresql.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, until, write
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.postgresql import compaction
-from strongroom_cluster.postgresql.compaction import is_snapshot_due
-from strongroom_cluster.postgresql.snapshots import PART_BYTES, DatabaseSnapshots, _split_into_parts
+from strongroom_cluster.database import compaction
+from strongroom_cluster.database.compaction import is_snapshot_due
+from strongroom_cluster.database.snapshots import PART_BYTES, DatabaseSnapshots, _split_into_parts
 from strongroom_storage.entry import RESERVED
 from strongroom_storage.errors import StoreCorrupt
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from strongroom_cluster.postgresql.decision import LEASE_SECONDS
-from strongroom_cluster.postgresql.store import PostgresqlSettings, PostgresqlStore, open_postgresql_store
+from strongroom_cluster.database.decision import LEASE_SECONDS
+from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
@@ -17,7 +17,7 @@ LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 _FIRST: Final = b"\x01"  # all internal keys sort before this one
 
 
-async def import_state_into_database(settings: PostgresqlSettings, state: ExportedState) -> None:
+async def import_state_into_database(settings: DatabaseSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with hold_leadership(settings) as store:
         if store.backend.create_seeker()(_FIRST) or state.at <= store.applied_index:
@@ -26,7 +26,7 @@ async def import_state_into_database(settings: PostgresqlSettings, state: Export
 
 
 @asynccontextmanager
-async def open_database_state(settings: PostgresqlSettings) -> AsyncIterator[ExportedState]:
+async def open_database_state(settings: DatabaseSettings) -> AsyncIterator[ExportedState]:
     """Yield the state in the tables, while holding leadership so that no node can write. Raises StorageError."""
     async with hold_leadership(settings) as store:
         with open_state(store.backend) as state:
@@ -34,10 +34,10 @@ async def open_database_state(settings: PostgresqlSettings) -> AsyncIterator[Exp
 
 
 @asynccontextmanager
-async def hold_leadership(settings: PostgresqlSettings) -> AsyncIterator[PostgresqlStore]:
+async def hold_leadership(settings: DatabaseSettings) -> AsyncIterator[DatabaseStore]:
     """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
     with TemporaryDirectory(prefix="strongroom-") as directory:
-        store = open_postgresql_store(Path(directory), settings)
+        store = open_database_store(Path(directory), settings)
         try:
             await store.start()
             store.log.start_campaigning()

@@ -1,4 +1,4 @@
-"""The `ClusterBackend` for PostgreSQL storage. Any node that can unseal is a member; there is no join step."""
+"""The `ClusterBackend` for database storages. Any node that can unseal is a member; there is no join step."""
 
 import asyncio
 import time
@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
+from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
-from strongroom_cluster.postgresql.store import PostgresqlStore
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.core import status
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
@@ -57,13 +57,13 @@ ROSTER_EXPIRY_SECONDS: Final = 3600.0
 """A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
 
 
-class PostgresqlBackend:
-    """The implementation of `ClusterBackend` for PostgreSQL. Node records are stored as they are with Raft."""
+class DatabaseBackend:
+    """The implementation of `ClusterBackend` for a shared database. Node records are stored as they are with Raft."""
 
     joining = None
     is_removed = is_alone = False
 
-    def __init__(self, store: PostgresqlStore, core: "Core", lock: ConsulLock | None = None) -> None:
+    def __init__(self, store: DatabaseStore, core: "Core", lock: ConsulLock | None = None) -> None:
         """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
         config, parts = core.config, core.parts
         self.node_id = store.settings.node_id
@@ -368,7 +368,7 @@ class PostgresqlBackend:
         metrics.readings.append(
             lambda: [
                 MetricReading("raft.apply.waiting", self.store.group.waiting),
-                MetricReading("postgresql.log.bytes", self.log.log_bytes),
+                MetricReading(f"{self.store.settings.dialect.name}.log.bytes", self.log.log_bytes),
                 *(() if self.store.barrier.is_sealed else collect_snapshot_metrics(self.auto_snapshots)),
             ]
         )

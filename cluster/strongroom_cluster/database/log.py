@@ -7,23 +7,22 @@ from typing import Final
 
 import structlog
 
+from strongroom_cluster.database.appends import AppendQueue
+from strongroom_cluster.database.compaction import LogCompactor
+from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, is_leadership_free
+from strongroom_cluster.database.follower import DatabaseFollower, resolve_readers
+from strongroom_cluster.database.leadership import LeaderLease
+from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.postgresql.appends import AppendQueue
-from strongroom_cluster.postgresql.compaction import LogCompactor
-from strongroom_cluster.postgresql.database import RETRY_SECONDS, DatabaseConnector
-from strongroom_cluster.postgresql.decision import LEASE_SECONDS, LeaderRow, is_leadership_free
-from strongroom_cluster.postgresql.follower import DatabaseFollower, resolve_readers
-from strongroom_cluster.postgresql.leadership import LeaderLease
-from strongroom_cluster.postgresql.local_copy import NOOP_ENTRY, LocalCopy
-from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession, DatabaseUnreachable
-from strongroom_cluster.postgresql.snapshots import StoredSnapshot
 from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.notifications import LogNotifier
 from strongroom_cluster.stats import ObservationRing
 from strongroom_storage.errors import StoreFull
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 STEP_DOWN_WAIT_SECONDS: Final = 2.0
 """How long a node that stepped down waits for another node to take over before it competes again."""
@@ -35,7 +34,7 @@ _APPLIED_SECONDS_MAX: Final = 1.0
 _Readers = list["asyncio.Future[int | None]"]
 
 
-class PostgresqlLog:
+class DatabaseLog:
     """An `OrderedLog` over a database. `load` replaces this node's local copy with the latest snapshot.
 
     `load` is called without a session for a snapshot that this node has restored. The log follows from `start` to
@@ -222,7 +221,7 @@ class PostgresqlLog:
         """
         if self._running is None:
             self._record_leader_row(await self._follower.apply_new_entries())
-            self._running = asyncio.get_running_loop().create_task(self._run(), name="postgresql log")
+            self._running = asyncio.get_running_loop().create_task(self._run(), name="database log")
 
     def start_campaigning(self) -> None:
         """Start competing for leadership."""
@@ -337,7 +336,7 @@ class PostgresqlLog:
             if not self._may_lead:
                 return
             self._appends.clear_stop()
-            self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="postgresql lead")
+            self._leading = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database lead")
         finally:
             if self._leading is None:
                 await self._lead.release()
@@ -347,7 +346,7 @@ class PostgresqlLog:
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
-        cleaning = asyncio.get_running_loop().create_task(self._cleaning.run(), name="postgresql cleaning")
+        cleaning = asyncio.get_running_loop().create_task(self._cleaning.run(), name="database cleaning")
         try:
             await self._appends.run()
         except StoreFull as error:

@@ -4,15 +4,21 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-import asyncpg
 import structlog
 
+from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.port import (
+    BATCH_BYTES_MAX,
+    DatabaseRejected,
+    DatabaseSession,
+    DatabaseUnreachable,
+    EntryStatus,
+    StoredSnapshot,
+)
 from strongroom_cluster.errors import ProposalTimedOut
-from strongroom_cluster.postgresql.database import RETRY_SECONDS, DatabaseConnector
-from strongroom_cluster.postgresql.decision import LEASE_SECONDS, LeaderRow
-from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 RESOLVE_TIMEOUT_SECONDS: Final = 5.0
 """How long to wait for the database to return before the outcome of an append counts as unknown."""
@@ -34,14 +40,16 @@ class LeaderLease:
         self._address = address
         self._session: DatabaseSession | None = None
 
+    @property
+    def batch_bytes_max(self) -> int:
+        """Return the total size of the entries that fit in one append."""
+        return BATCH_BYTES_MAX if self._session is None else self._session.batch_bytes_max
+
     async def acquire(self, seen: LeaderRow) -> bool:
         """Start a term if the leader row is unchanged since `seen`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._open()
-        rows = await session.query(
-            self._database.statements.take, seen.term, self._node_id, self._address, LEASE_SECONDS
-        )
-        self.term = self.since = rows[0]["term"] if rows else 0
-        return bool(rows)
+        self.term = self.since = await session.take_leadership(seen.term, self._address)
+        return bool(self.term)
 
     async def append(self, first: int, entries: Sequence[bytes]) -> int:
         """Append entries from index `first` on. Return the term in which they committed, or 0 if they never will.
@@ -57,13 +65,11 @@ class LeaderLease:
         if not term:
             return 0
         try:
-            rows = await session.query(
-                self._database.statements.append, term, list(range(first, first + len(entries))), list(entries)
-            )
+            is_committed = await session.append(term, first, entries)
         except DatabaseUnreachable as error:
             _log.warning("append without an answer", index=first, reason=str(error))
             return await self._resolve_append(first, term)
-        if not rows:
+        if not is_committed:
             self._lose_leadership("another node has taken over")
             return 0
         return term
@@ -73,7 +79,7 @@ class LeaderLease:
         try:
             session = await self._open()
             term = self.term
-            return bool(await session.query(self._database.statements.keep_state, term, state, at, term, parts))
+            return await session.commit_snapshot(term, StoredSnapshot(state, at, term, parts))
         except DatabaseRejected as error:
             _log.warning("state not restored", reason=str(error))
             return False
@@ -85,7 +91,7 @@ class LeaderLease:
         """Renew the lease. Leadership may be lost during the call."""
         try:
             session = await self._open()
-            if self.term and not await session.query(self._database.statements.renew, self.term):
+            if self.term and not await session.renew(self.term):
                 self._lose_leadership("another node has taken over")
         except ProposalTimedOut:
             pass  # leadership is lost
@@ -102,7 +108,7 @@ class LeaderLease:
             return
         if term:
             try:
-                await session.query(self._database.statements.release, term)
+                await session.release(term)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 _log.warning("lead not given up, others wait until it ends", reason=str(error))
         session.terminate()
@@ -120,17 +126,15 @@ class LeaderLease:
 
     async def _resolve_append(self, index: int, term: int) -> int:
         """Determine the outcome of an append that got no response. Raises ProposalTimedOut."""
-        _, found = await self._reconnect_and_fence(self._database.statements.find, index)
-        if found[0]["term"] is None and found[0]["is_covered"]:
+        _, entry = await self._reconnect_and_fence(index)
+        if entry.term is None and entry.is_covered:
             raise ProposalTimedOut("the outcome is unknown: a later leader has compacted that part of the log")
-        has_happened = found[0]["term"] == term
+        has_happened = entry.term == term
         _log.info("append settled", index=index, has_happened=has_happened)
         return term if has_happened else 0
 
-    async def _reconnect_and_fence(
-        self, query: str = "SELECT 1", *arguments: object
-    ) -> "tuple[DatabaseSession, list[asyncpg.Record]]":
-        """Reconnect, raise the term unless another node has taken over, and return the session and `query`'s rows.
+    async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus]:
+        """Reconnect, raise the term unless another node has taken over, and return the session and entry `index`.
 
         The old session is fenced by then. Raises ProposalTimedOut.
         """
@@ -142,12 +146,11 @@ class LeaderLease:
                     self._session.terminate()
                 self._session = session = await self._database.open()
                 if self.term:
-                    rows = await session.query(self._database.statements.raise_term, self.term)
-                    if rows:
-                        self.term = rows[0]["term"]
+                    if term := await session.raise_term(self.term):
+                        self.term = term
                     else:
                         self._lose_leadership("another node has taken over")
-                return session, await session.query(query, *arguments)
+                return session, await session.find_entry(index)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
                     self._lose_leadership("the database is unreachable")

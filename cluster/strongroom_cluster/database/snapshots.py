@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from struct import Struct
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 import structlog
 
-from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
-from strongroom_cluster.postgresql.local_copy import HISTORY_KEY
-from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseSession
+from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.local_copy import HISTORY_KEY
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, StoredSnapshot
 from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, stream_snapshot
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.crypto.entropy import random_bytes
@@ -20,23 +20,10 @@ from strongroom_storage.entry import APPLIED_KEY
 
 T = TypeVar("T")
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 PART_BYTES: Final = 1 << 20
-STEP_ENTRIES: Final = 1000
-"""Entries deleted per statement, so that no statement runs long."""
-
-_STEP_PARTS: Final = 64
 _APPLIED: Final = Struct(">QQ")
-
-
-class StoredSnapshot(NamedTuple):
-    """A snapshot in the database, as of the entry with index `at`."""
-
-    id: int
-    at: int
-    term: int
-    parts: int
 
 
 class DatabaseSnapshots:
@@ -47,11 +34,6 @@ class DatabaseSnapshots:
         self._lead = lead
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
         self._unfinished: set[int] = set()  # IDs of snapshots being written, whose parts `clean` must keep
-
-    async def find_latest(self, session: DatabaseSession) -> StoredSnapshot | None:
-        """Return the latest committed snapshot, or None."""
-        rows = await session.query(self._database.statements.newest)
-        return StoredSnapshot(*rows[0]) if rows else None
 
     async def upload(
         self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], at: int, term: int
@@ -65,7 +47,7 @@ class DatabaseSnapshots:
         self._unfinished.add(state.id)
         try:
             while (part := await self._run(next, pieces, None)) is not None:
-                await session.query(self._database.statements.put_part, state.id, state.parts, part)
+                await session.put_part(state.id, state.parts, part)
                 state = state._replace(parts=state.parts + 1)
         except BaseException:
             self.end_upload(state)
@@ -82,7 +64,7 @@ class DatabaseSnapshots:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            if not await session.query(self._database.statements.keep_state, self._lead(), *state):
+            if not await session.commit_snapshot(self._lead(), state):
                 raise DatabaseRejected("another node leads, or parts of the state are gone")
         finally:
             self.end_upload(state)
@@ -93,13 +75,12 @@ class DatabaseSnapshots:
 
         The latest entries are retained, up to `entries` in number and `size` in bytes.
         """
-        texts, lead = self._database.statements, self._lead()
-        surplus = (await session.query(texts.surplus, size))[0][0]
-        last = min(at, max(at - entries, surplus))
-        while await session.query(texts.drop_entries, lead, last, STEP_ENTRIES):
+        term = self._lead()
+        last = min(at, max(at - entries, await session.find_surplus(size)))
+        while await session.delete_entries(term, last):
             pass
-        await session.query(texts.drop_states, lead)
-        while await session.query(texts.drop_parts, lead, _STEP_PARTS, list(self._unfinished)):
+        await session.delete_old_snapshots(term)
+        while await session.delete_orphaned_parts(term, self._unfinished):
             pass
 
     async def load(self, session: DatabaseSession, folder: Path, above: int) -> Path:
@@ -110,7 +91,7 @@ class DatabaseSnapshots:
         """
         missed = None
         while True:
-            state = await self.find_latest(session)
+            state = await session.find_latest_snapshot()
             if state is not None and state == missed:
                 raise LocalCopyDiverged(f"the database lacks parts of the state of entry {state.at}: restore a backup")
             if state is None or state.at <= above:
@@ -125,10 +106,10 @@ class DatabaseSnapshots:
         draft, parser = await self._run(_create_draft, directory), SnapshotParser()
         try:
             for part in range(state.parts):
-                rows = await session.query(self._database.statements.get_part, state.id, part)
-                if not rows:
+                data = await session.get_part(state.id, part)
+                if data is None:
                     return False
-                await self._run(_append_records, parser, draft, rows[0]["data"])
+                await self._run(_append_records, parser, draft, data)
             if not parser.is_complete:
                 raise SnapshotInvalid(f"the state of entry {state.at} in the database is truncated")
             applied = _APPLIED.pack(state.at, state.term)

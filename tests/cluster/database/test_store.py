@@ -1,13 +1,11 @@
 import asyncio
 
 import pytest
-from cluster.postgresql.conftest import DatabaseHarness, until, write
-from support.postgres import Postgres
+from cluster.database.conftest import DatabaseHarness, until, write
 
+from strongroom_cluster.database import connector
+from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
-from strongroom_cluster.postgresql import database
-from strongroom_cluster.postgresql.address import parse_connection_url
-from strongroom_cluster.postgresql.session import DatabaseSession, DatabaseUnreachable, connect
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
@@ -76,16 +74,15 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
 async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later(harness: DatabaseHarness, monkeypatch):
     node = await harness.start("a")
     await harness.leader()
-    since, ask = node.log.active_term, DatabaseSession.query
+    since = node.log.active_term
     has_asked, is_over = asyncio.Event(), asyncio.Event()
 
-    async def late(session, query, *arguments, **options):
-        if query == node._database.statements.look:  # the question whether this node still leads
-            has_asked.set()
-            await is_over.wait()
-        return await ask(session, query, *arguments, **options)
+    async def late(_session, operation):
+        has_asked.set()
+        await is_over.wait()
+        return await operation()
 
-    monkeypatch.setattr(DatabaseSession, "query", late)
+    harness.wrap_operation(monkeypatch, "read_leader_row", late)
     first = node.log.confirm_leadership(since)
     await has_asked.wait()
     second = node.log.confirm_leadership(since)
@@ -99,21 +96,18 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
 async def test_an_append_is_undecided_if_the_log_that_would_say_is_gone(harness: DatabaseHarness, monkeypatch):
     leader = await harness.start("a")
     await harness.leader()
-    ask = DatabaseSession.query
 
-    async def cut(session, query, *arguments, **options):
-        rows = await ask(session, query, *arguments, **options)
-        if "INSERT INTO" in query:
-            monkeypatch.undo()
-            # Another node takes over, writes a state and deletes what it covers, all before this one is back.
-            await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
-            await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
-            await harness.sql("DELETE FROM {log}")
-            session.terminate()
-            raise DatabaseUnreachable("the connection was cut")
-        return rows
+    async def cut(session, operation):
+        await operation()
+        monkeypatch.undo()
+        # Another node takes over, writes a state and deletes what it covers, all before this one is back.
+        await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
+        await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
+        await harness.sql("DELETE FROM {log}")
+        session.terminate()
+        raise DatabaseUnreachable("the connection was cut")
 
-    monkeypatch.setattr(DatabaseSession, "query", cut)
+    harness.wrap_operation(monkeypatch, "append", cut)
     with pytest.raises(ProposalTimedOut):
         await leader.log.propose(write("k", b"v"))
 
@@ -122,14 +116,12 @@ async def test_a_reader_does_not_wait_for_what_is_written_after_it_asked(harness
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b", enters=False)
-    ask = DatabaseSession.query
 
-    async def busy(session, query, *arguments, **options):
-        if "LEFT JOIN" in query:  # there is something new whenever the standby looks
-            await leader.log.propose(write("k", b"v"))
-        return await ask(session, query, *arguments, **options)
+    async def busy(_session, operation):
+        await leader.log.propose(write("k", b"v"))  # there is something new whenever the standby looks
+        return await operation()
 
-    monkeypatch.setattr(DatabaseSession, "query", busy)
+    harness.wrap_operation(monkeypatch, "fetch_entries", busy)
     before = leader.applied_index
     async with asyncio.timeout(5):
         assert await standby.log.read_index() >= before
@@ -183,7 +175,7 @@ async def test_a_database_that_is_away_is_named_without_its_password(harness: Da
 
 
 async def test_a_node_whose_id_another_one_has_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
-    monkeypatch.setattr(database, "DUPLICATE_NODE_WAIT_SECONDS", 0.2)
+    monkeypatch.setattr(connector, "DUPLICATE_NODE_WAIT_SECONDS", 0.2)
     for name in "ab":
         await harness.start(name)
     leader = await harness.leader()
@@ -225,15 +217,6 @@ async def test_a_copy_of_which_nothing_is_known_is_loaded_anew(harness: Database
     store = await harness.start("a", enters=False)
     assert store.applied_index >= index
     assert store.backend.get(b"k")[9:] == b"v"
-
-
-async def test_an_answer_with_a_warning_counts_as_none(postgres: Postgres):
-    """So PostgreSQL says that no standby has a commit; a role or a database may be set to keep warnings to itself."""
-    address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
-    session = await connect(address, address.servers[0], "test")
-    with pytest.raises(DatabaseUnreachable, match="only here"):
-        await session.query("DO $$ BEGIN RAISE WARNING 'only here'; END $$")
-    await asyncio.sleep(0)  # the connection is let go
 
 
 async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: DatabaseHarness):

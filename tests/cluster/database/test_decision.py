@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.postgresql.decision import (
+from strongroom_cluster.database.decision import (
     LEASE_SECONDS,
     RECONNECT_GRACE_SECONDS,
     CopyPosition,

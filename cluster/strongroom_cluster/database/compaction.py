@@ -6,15 +6,15 @@ from typing import Final
 
 import structlog
 
+from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.local_copy import LocalCopy
+from strongroom_cluster.database.port import DatabaseSession
+from strongroom_cluster.database.sleep import sleep_unless_woken
+from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.postgresql.database import DatabaseConnector, LocalCopyDiverged
-from strongroom_cluster.postgresql.local_copy import LocalCopy
-from strongroom_cluster.postgresql.session import DatabaseSession
-from strongroom_cluster.postgresql.sleep import sleep_unless_woken
-from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
 from strongroom_storage.errors import StorageError
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 LOG_BYTES_MIN: Final = 64 << 20
 TRAILING_ENTRIES: Final = 10_000
@@ -86,8 +86,8 @@ class LogCompactor:
             self._session = await self._database.open()
         session = self._session
         if self._begins_at is None:
-            state, applied = await self._states.find_latest(session), self._copy.applied_bytes
-            size = (await session.query(self._database.statements.size, 0 if state is None else state.at))[0][0]
+            state, applied = await session.find_latest_snapshot(), self._copy.applied_bytes
+            size = await session.measure_log(0 if state is None else state.at)
             self._begins_at = applied - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return

@@ -7,15 +7,15 @@ from typing import Final
 
 import structlog
 
+from strongroom_cluster.database.decision import CopyPosition
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.postgresql.decision import CopyPosition
 from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.entry import RESERVED
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 HISTORY_KEY: Final = RESERVED + b"history"
 NOOP_ENTRY: Final = bytes([KIND_NOOP])

@@ -2,11 +2,11 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from cluster.postgresql.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, until, write
 
+from strongroom_cluster.database import appends, compaction
+from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.postgresql import appends, compaction
-from strongroom_cluster.postgresql.snapshots import DatabaseSnapshots
 from strongroom_cluster.raft.restore.staging import BUILT, StageDraft
 
 

@@ -4,19 +4,15 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from strongroom_cluster.database.leadership import LeaderLease
+from strongroom_cluster.database.local_copy import COMMAND_PREFIX, LocalCopy
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
+from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
-from strongroom_cluster.postgresql.leadership import LeaderLease
-from strongroom_cluster.postgresql.local_copy import COMMAND_PREFIX, LocalCopy
-from strongroom_cluster.postgresql.session import DatabaseRejected, DatabaseUnreachable
-from strongroom_cluster.postgresql.sleep import sleep_unless_woken
-from strongroom_cluster.postgresql.snapshots import StoredSnapshot
 from strongroom_cluster.stats import ObservationRing
 
 RENEW_INTERVAL_SECONDS: Final = 1.0
 """The leader renews its lease after this long without an append: a third of the lease duration."""
-
-BATCH_BYTES_MAX: Final = 32 << 20
-"""The size limit of one statement. The first command is always included, whatever its size."""
 
 _APPLIED_SECONDS_MAX: Final = 5.0
 
@@ -154,11 +150,11 @@ class AppendQueue:
             _fail_proposals([proposal], ProposalTimedOut("the snapshot is restored, and not in place on this node yet"))
 
     def _dequeue_batch(self) -> list[_Proposal]:
-        """Dequeue the proposals that fit in one statement. A snapshot is always dequeued alone."""
+        """Dequeue the proposals that fit in one append, and at least one. A snapshot is always dequeued alone."""
         count, size = 0, 0
         for proposal in self._waiting:
             size += len(proposal.entry)
-            if count and (size > BATCH_BYTES_MAX or proposal.state is not None):
+            if count and (size > self._lead.batch_bytes_max or proposal.state is not None):
                 break
             count += 1
             if proposal.state is not None:

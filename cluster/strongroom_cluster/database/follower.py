@@ -2,17 +2,17 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from typing import Final
 
 import structlog
 
-from strongroom_cluster.postgresql.database import DatabaseConnector
-from strongroom_cluster.postgresql.decision import LeaderRow
-from strongroom_cluster.postgresql.local_copy import LocalCopy
-from strongroom_cluster.postgresql.session import DatabaseSession
-from strongroom_cluster.postgresql.sleep import sleep_unless_woken
+from strongroom_cluster.database.connector import DatabaseConnector
+from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.local_copy import LocalCopy
+from strongroom_cluster.database.port import DatabaseSession
+from strongroom_cluster.database.sleep import sleep_unless_woken
 
-_log = structlog.get_logger("strongroom.postgresql")
+_log = structlog.get_logger("strongroom.database")
 
 POLL_INTERVAL_SECONDS: Final = 0.1
 """How often a standby polls when no read is waiting."""
@@ -64,12 +64,9 @@ class DatabaseFollower:
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self._open()
-        queries = self._database.statements
-        if proves:
-            return _parse_leader_row((await self._database.read(session, queries.look, queries.look_and_prove))[0])
-        row = (await session.query(queries.look))[0]
-        self._database.record_format(row["format"])
-        return _parse_leader_row(row)
+        seen = await session.read_leader_row(proves=proves)
+        self._database.record_format(seen.format)
+        return seen
 
     async def apply_new_entries(self) -> LeaderRow:
         """Apply all entries committed before the call.
@@ -79,15 +76,14 @@ class DatabaseFollower:
         end = 0
         while True:
             session = await self._open()
-            queries, before = self._database.statements, self._copy.machine.applied_index
-            rows = await self._database.read(session, queries.fetch, queries.fetch_and_prove, before)
-            seen = _parse_leader_row(rows[0])
+            seen, entries = await session.fetch_entries(self._copy.machine.applied_index)
+            self._database.record_format(seen.format)
             end = end or seen.last_index
             before = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
-            for row in rows if self._fits else ():
-                if row["index"] != self._copy.machine.applied_index + 1:
+            for entry in entries if self._fits else ():
+                if entry.at != self._copy.machine.applied_index + 1:
                     break
-                self._copy.apply(row["index"], row["entry_term"], row["data"])
+                self._copy.apply(*entry)
             if self._copy.machine.applied_index == before < end:
                 await self._load(session)  # the next entry was compacted, or continuity cannot be verified
                 self._fits = True
@@ -117,9 +113,3 @@ def resolve_readers(readers: "list[asyncio.Future[int | None]]", index: int | No
     for reader in readers:
         if not reader.done():
             reader.set_result(index)
-
-
-def _parse_leader_row(row: Any) -> LeaderRow:
-    return LeaderRow(
-        row["term"], row["holder"], row["address"], row["silence_seconds"], row["is_connected"], row["last_index"]
-    )

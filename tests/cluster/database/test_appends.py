@@ -2,10 +2,10 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from cluster.postgresql.conftest import DatabaseHarness, until, write
+from cluster.database.conftest import DatabaseHarness, until, write
 
+from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
-from strongroom_cluster.postgresql.appends import AppendQueue
 from strongroom_storage.errors import StoreFull
 
 

@@ -1,0 +1,1 @@
+"""A cluster over one SQL database, which stores the ordered log and snapshots of the state."""

@@ -1,0 +1,188 @@
+"""The operations that a database must provide for the ordered log, and their errors.
+
+Every operation raises DatabaseUnreachable or DatabaseRejected. One that takes a `term` is fenced: it has no effect
+unless the leader row still has that term. No operation leaves a transaction open, so a paused node blocks no other.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple, Protocol
+
+from strongroom_cluster.database.decision import LeaderRow, LogExtent
+from strongroom_cluster.errors import ClusterError
+
+CONNECT_TIMEOUT_SECONDS: Final = 2.0
+QUERY_TIMEOUT_SECONDS: Final = 3.0
+"""The timeout of a statement, far above what it needs. It also bounds the wait for a lost synchronous replica."""
+CREATE_TIMEOUT_SECONDS: Final = 30.0
+
+FETCH_ENTRIES_MAX: Final = 64
+FETCH_BYTES_MAX: Final = 16 << 20
+"""The size limit of one fetch. The first entry is always returned, and is at most the size of a command."""
+
+BATCH_BYTES_MAX: Final = 32 << 20
+"""The size limit of one append, unless the database has a lower one."""
+
+TERM_STEP_MAX: Final = 1_000_000
+"""Terms increase by a random step. If histories diverge, as when a lagging replica is promoted, they share no later
+term, so a local copy of one is detected as not matching the other."""
+
+
+class DatabaseUnreachable(ClusterError):
+    """The connection was lost or timed out. The statement may have been committed."""
+
+
+class DatabaseRejected(ClusterError):
+    """The database rejected the request, and nothing was changed. `is_full` means that it is out of disk space."""
+
+    def __init__(self, reason: str, *, is_full: bool = False) -> None:
+        super().__init__(reason)
+        self.is_full = is_full
+
+
+class DatabaseUnsupported(DatabaseRejected):
+    """The server cannot give the guarantees that the log needs. Retrying cannot help."""
+
+
+class TablePrefixInvalid(ClusterError):
+    """The `table` setting is not a valid prefix for table names."""
+
+
+class LogEntry(NamedTuple):
+    """A committed entry, with the index `at`."""
+
+    at: int
+    term: int
+    data: bytes
+
+
+class EntryStatus(NamedTuple):
+    """The term of an entry, or None if the log lacks it; and whether a snapshot covers its index."""
+
+    term: int | None
+    is_covered: bool
+
+
+class StoredSnapshot(NamedTuple):
+    """A snapshot in the database, as of the entry with index `at`."""
+
+    id: int
+    at: int
+    term: int
+    parts: int
+
+
+class DatabaseSession(Protocol):
+    """A connection to a writable server, used by one task at a time. It is closed after DatabaseUnreachable."""
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the connection is open."""
+
+    @property
+    def risks(self) -> Sequence[str]:
+        """Return a warning for each setting of the server that can lose acknowledged writes."""
+
+    @property
+    def batch_bytes_max(self) -> int:
+        """Return the total size of the entries that fit in one append."""
+
+    def terminate(self) -> None:
+        """Close the connection immediately. Idempotent."""
+
+    # Setup
+
+    async def create_tables(self) -> None:
+        """Find the tables, or create them. Several nodes may do so at the same time."""
+
+    async def register(self, index: int, node_format: int) -> LogExtent:
+        """Prepare the session for the operations below, and return the log's extent with the term of entry `index`.
+
+        `node_format` is the latest format that this node reads.
+        """
+
+    async def claim_node_id(self) -> str | None:
+        """Return None if no other process is connected with this node's ID, else that process's host or ""."""
+
+    async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
+        """Raise the format to `number` if all `node_ids` are connected, and every connected node reads that format."""
+
+    # Following
+
+    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
+        """Read the leader row. With `proves`, also verify as far as possible that the server is still the primary."""
+
+    async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
+        """Read the leader row with proof, and the next entries above index `after`. They are durable."""
+
+    # Leading
+
+    async def take_leadership(self, term: int, address: str) -> int:
+        """Start a term that belongs to this session, if leadership is free. Return the new term, or 0.
+
+        It waits for an append in flight, as does `raise_term`.
+        """
+
+    async def raise_term(self, term: int) -> int:
+        """Continue this node's leadership in a new term that belongs to this session. Return that term, or 0."""
+
+    async def renew(self, term: int) -> bool:
+        """Renew the lease, and return whether the term is still current."""
+
+    async def release(self, term: int) -> None:
+        """Mark leadership as free."""
+
+    async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
+        """Commit all entries from index `first` on, or none, and keep the lease fresh. Return False if fenced."""
+
+    async def find_entry(self, index: int) -> EntryStatus:
+        """Return what the database has at an index."""
+
+    # Snapshots and compaction
+
+    async def measure_log(self, after: int) -> int:
+        """Return the total size of the entries above an index."""
+
+    async def find_latest_snapshot(self) -> StoredSnapshot | None:
+        """Return the latest committed snapshot, which is durable, or None."""
+
+    async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
+        """Store one part of a snapshot that is not committed yet."""
+
+    async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
+        """Return one part of a snapshot, or None if it was deleted."""
+
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
+        """Commit a snapshot if all its parts exist, and return whether it was committed."""
+
+    async def find_surplus(self, size: int) -> int:
+        """Return the last index that is not among the latest `size` bytes of the log, or 0."""
+
+    async def delete_entries(self, term: int, last: int) -> bool:
+        """Delete one batch of the entries up to `last`, and return whether there were any.
+
+        A committed snapshot covers them, so the fence is optional.
+        """
+
+    async def delete_old_snapshots(self, term: int) -> None:
+        """Delete all snapshots except the latest, but not their parts. The fence is optional."""
+
+    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
+        """Delete one batch of parts whose snapshot is neither committed nor `uploading`. Return False if done."""
+
+
+class DatabaseDialect(Protocol):
+    """One node's access to a database: its servers, and the tables there. Creating it performs no network I/O."""
+
+    @property
+    def name(self) -> str:
+        """Return the storage type, such as `postgresql`."""
+
+    @property
+    def server_count(self) -> int:
+        """Return the number of candidate servers."""
+
+    async def connect(self, server: int, node_id: str) -> DatabaseSession:
+        """Open a session with one of the candidate servers, which must accept writes."""
+
+    async def close(self) -> None:
+        """Release what the dialect holds besides its sessions. Idempotent."""

@@ -1,0 +1,189 @@
+"""Connections to PostgreSQL: their settings, timeouts and error classification."""
+
+import asyncio
+import time
+from typing import Any, Final
+
+import asyncpg
+
+from strongroom_cluster.database.port import (
+    CONNECT_TIMEOUT_SECONDS,
+    CREATE_TIMEOUT_SECONDS,
+    QUERY_TIMEOUT_SECONDS,
+    DatabaseRejected,
+    DatabaseUnreachable,
+    DatabaseUnsupported,
+)
+from strongroom_cluster.postgresql.address import DatabaseAddress
+
+# The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
+# node that has vanished. A setting that the server does not know is skipped.
+_SETTINGS: Final = {
+    "synchronous_commit": "on",
+    "default_transaction_isolation": "read committed",
+    "client_min_messages": "warning",
+    "statement_timeout": "0",
+    "lock_timeout": "0",
+    "idle_session_timeout": "0",
+    "tcp_keepalives_idle": "5",
+    "tcp_keepalives_interval": "2",
+    "tcp_keepalives_count": "3",
+    "jit": "off",
+}
+# The first query of a session runs under the role's search path, so it names everything with its schema.
+_DESCRIBE: Final = (
+    "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
+    " pg_catalog.current_setting('synchronous_standby_names')"
+)
+_PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
+_BACKEND: Final = "SELECT pg_catalog.pg_backend_pid()"
+_PROBE_ORDER: Final = (0, 0, 1, 1, 0, 1, 0)
+_SET: Final = (
+    "SELECT set_config(s.name, v.value, false) FROM pg_settings AS s"
+    " JOIN unnest($1::text[], $2::text[]) AS v(name, value) ON v.name = s.name"
+)
+_DISK_FULL: Final = "53100"
+_READ_ONLY: Final = "25006"  # another server is now the primary
+# The errors of a connection that breaks during use. The driver does not always mark it as closed.
+_BROKEN: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, TimeoutError)
+
+
+class PostgresqlConnection:
+    """One connection, used by one task at a time. It is closed after `DatabaseUnreachable`."""
+
+    def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
+        self.server = server
+        self.schemas: list[str] = []
+        """The search path that the role or the URL gave the session, before it was pinned."""
+        self.fsync = self.standby_names = ""  # the server's settings at login
+        self._connection = connection
+        self._warning = ""
+        connection.add_log_listener(self._record_warning)
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the connection is open."""
+        return not self._connection.is_closed()
+
+    @property
+    def announced_pid(self) -> int:
+        """Return the backend's process ID as sent at login. A pooler sends a fake one."""
+        return int(self._connection.get_server_pid())
+
+    async def query(
+        self, query: str, *arguments: object, seconds: float = QUERY_TIMEOUT_SECONDS
+    ) -> "list[asyncpg.Record]":
+        """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
+
+        A query is never canceled, because the server would then report a commit that its standby may not have. The
+        connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
+        """
+        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
+        try:
+            rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
+        except asyncpg.PostgresError as error:
+            is_over = self._connection.is_closed() or error.sqlstate == _READ_ONLY
+            if is_over or getattr(error, "severity_en", "ERROR") != "ERROR":
+                self.terminate()
+                raise DatabaseUnreachable(f"{self.server}: {error}") from error
+            raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
+        except _BROKEN as error:
+            self.terminate()
+            raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
+        except BaseException:
+            self.terminate()
+            raise
+        finally:
+            timer.cancel()
+        if self._warning:
+            self.terminate()
+            raise DatabaseUnreachable(f"{self.server}: {self._warning}")
+        return rows
+
+    async def create_if_missing(self, lock: int, create: str, find: str, *arguments: object) -> None:
+        """Run the script `create` unless the query `find` returns a row.
+
+        Raises DatabaseUnreachable or DatabaseRejected.
+        """
+        try:
+            async with asyncio.timeout(CREATE_TIMEOUT_SECONDS), self._connection.transaction():
+                await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
+                if not await self._connection.fetch(find, *arguments):
+                    await self._connection.execute(create)
+        except (asyncpg.PostgresError, *_BROKEN) as error:
+            self.terminate()
+            refusal = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
+            raise refusal(f"{self.server}: {str(error) or type(error).__name__}") from error
+
+    def terminate(self) -> None:
+        """Terminate the connection. Idempotent."""
+        self._connection.terminate()
+
+    def _record_warning(self, _connection: object, message: Any) -> None:
+        if message.severity_en == "WARNING":
+            self._warning = str(message.message)
+
+
+async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) -> PostgresqlConnection:
+    """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
+    session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
+    try:
+        session.schemas, session.fsync, session.standby_names = (await session.query(_DESCRIBE))[0]
+        await session.query(_PIN_SEARCH_PATH)
+        await session.query(_SET, list(_SETTINGS), list(_SETTINGS.values()))
+    except BaseException:
+        session.terminate()
+        raise
+    return session
+
+
+async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], name: str) -> None:
+    """Check that each connection to a server keeps a backend to itself, as locks and settings need.
+
+    A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
+    one, or rotates them, so that one client sees several. The probe leaves no setting and no prepared statement on a
+    backend that other clients may get. Raises DatabaseUnsupported, DatabaseUnreachable or DatabaseRejected.
+    """
+    sessions: list[PostgresqlConnection] = []
+    try:
+        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
+        if (await sessions[0].query(_BACKEND))[0][0] == sessions[0].announced_pid:
+            return
+        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
+        pairs = {(client, (await sessions[client].query(_BACKEND))[0][0]) for client in _PROBE_ORDER}
+    finally:
+        for session in sessions:
+            session.terminate()
+    if not len(pairs) == len({backend for _, backend in pairs}) == len(sessions):
+        raise DatabaseUnsupported(
+            f"{sessions[0].server} is a connection pooler in transaction or statement mode: put it in session mode,"
+            " or connect to PostgreSQL directly"
+        )
+
+
+async def _log_in(
+    address: DatabaseAddress, server: tuple[str, int], name: str, **driver_options: int
+) -> PostgresqlConnection:
+    host, port = server
+    where = f"{host}:{port}"
+    began = time.monotonic()
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+            connection = await asyncpg.connect(
+                address.url,
+                host=host,
+                port=port,
+                ssl=address.system_tls and address.system_tls.load_context(),
+                target_session_attrs="read-write",
+                server_settings={"application_name": name},
+                **driver_options,
+            )
+    except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
+        raise DatabaseRejected(f"{where}: {error}") from error
+    except TimeoutError as error:
+        raise DatabaseUnreachable(f"{where} did not respond within {time.monotonic() - began:.0f} s") from error
+    except asyncpg.TargetServerAttributeNotMatched as error:
+        raise DatabaseUnreachable(f"{where} is read-only") from error
+    except (asyncpg.PostgresError, *_BROKEN, ValueError) as error:
+        raise DatabaseUnreachable(f"{where}: {error}") from error
+    return PostgresqlConnection(connection, where)

@@ -1,0 +1,36 @@
+"""A node's access to PostgreSQL."""
+
+from strongroom_cluster.database.port import DatabaseSession
+from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.postgresql.connection import connect, require_session_mode
+from strongroom_cluster.postgresql.durability import list_durability_risks
+from strongroom_cluster.postgresql.schema import build_statements
+from strongroom_cluster.postgresql.session import PostgresqlSession, SessionContext
+from strongroom_storage.crypto.entropy import random_bytes
+
+
+class PostgresqlDialect:
+    """The `DatabaseDialect` of PostgreSQL."""
+
+    name = "postgresql"
+
+    def __init__(self, address: DatabaseAddress, table: str, *, may_create: bool = True) -> None:
+        """Use `table` as the prefix of the table names. Raises TablePrefixInvalid."""
+        self.server_count = len(address.servers)
+        self._address = address
+        process = int.from_bytes(random_bytes(4), "big") >> 1
+        self._context = SessionContext(table, may_create, process, build_statements(table))
+        self._probed: set[int] = set()  # servers that are known to be in session mode
+
+    async def connect(self, server: int, node_id: str) -> DatabaseSession:
+        """Open a session; see `DatabaseDialect`."""
+        host, name = self._address.servers[server], f"strongroom {node_id}"
+        if server not in self._probed:
+            await require_session_mode(self._address, host, name)
+            self._probed.add(server)
+        connection = await connect(self._address, host, name)
+        risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
+        return PostgresqlSession(connection, self._context, node_id, risks)
+
+    async def close(self) -> None:
+        """Do nothing: the sessions hold all locks."""
