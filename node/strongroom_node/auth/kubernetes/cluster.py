@@ -1,90 +1,56 @@
 """Call the Kubernetes API: review tokens, and read namespaces and service accounts."""
 
-import ssl
-from dataclasses import dataclass, field
-from functools import lru_cache
-from pathlib import Path
+from dataclasses import replace
 from typing import Final, TypeVar
 
 import msgspec
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount
-from strongroom_node.auth.kubernetes.config import build_base_url
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
 
 T = TypeVar("T")
-POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-"""Where Kubernetes mounts a pod's own token, which it rotates before expiry, and the API's CA certificates."""
 _CALLER: Final = "the token that logs in"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
-get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
-"""Cached because loading the system's CA certificates takes about 20 ms."""
-
-
-@dataclass(frozen=True, slots=True)
-class KubernetesClient:
-    """The API at `base`. `bearer_source` says whose token `bearer` is, for error messages."""
-
-    base: str
-    bearer: str = field(repr=False)
-    bearer_source: str
-    tls: ssl.SSLContext | None
-
-    async def call(self, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
-        """Return the body of a successful response. `permission` is the RBAC verb and resource that the call needs.
-
-        Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
-        """
-        response = await self.send(method, path, body)
-        is_caller = self.bearer_source == _CALLER
-        if response.status == 401:
-            raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {self.bearer_source}")
-        if response.status == 403:
-            message = f"the Kubernetes API denies {permission} to {self.bearer_source}"
-            raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
-        if response.status not in {200, 201}:
-            raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
-        return response.body
-
-    async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
-        """Send a request and return the response, whatever its status. Raise UpstreamFailed if there is none."""
-        headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
-        if body is not None:
-            headers["Content-Type"] = "application/json"
-        try:
-            return await web.send_request(method, self.base + path, headers=headers, body=body, tls=self.tls)
-        except web.WebFailed as error:
-            raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
-
 
 def connect(config: Config, caller: str, namespace: Namespace) -> KubernetesClient:
-    """Return an API client. Read unconfigured credentials from the pod each time, because Kubernetes rotates them.
+    """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
-    Only a mount of the root namespace gets them: a tenant could have the pod's token sent to any host.
+    Only a mount of the root namespace gets the pod's credentials: a tenant could have its token sent to any host.
     """
-    bearer, ca_cert = config.reviewer.strip(), config.ca_cert
-    if config.is_local_allowed and namespace.is_root:
-        bearer = bearer or _read_pod_file("token")
-        ca_cert = ca_cert or _read_pod_file("ca.crt")
-    base, tls = build_base_url(config.host), None
-    if base.startswith("https:"):
-        try:
-            tls = get_tls_context(ca_cert)
-        except ValueError as error:
-            raise UpstreamFailed("kubernetes_ca_cert contains no certificate") from error
-    source = "token_reviewer_jwt" if config.reviewer.strip() else "the service account of this node's pod"
-    return KubernetesClient(base, bearer or caller, source if bearer else _CALLER, tls)
+    may_use_pod = config.is_local_allowed and namespace.is_root
+    client = create_client(
+        config.host, config.ca_cert, config.reviewer, setting="token_reviewer_jwt", may_use_pod=may_use_pod
+    )
+    return client if client.bearer else replace(client, bearer=caller, bearer_source=_CALLER)
 
 
-def _read_pod_file(name: str) -> str:
+async def _call(cluster: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
+    """Return the body of a successful response. `permission` is the RBAC verb and resource that the call needs.
+
+    Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
+    """
+    response = await _send(cluster, method, path, body)
+    is_caller = cluster.bearer_source == _CALLER
+    if response.status == 401:
+        raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {cluster.bearer_source}")
+    if response.status == 403:
+        message = f"the Kubernetes API denies {permission} to {cluster.bearer_source}"
+        raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
+    if response.status not in {200, 201}:
+        raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
+    return response.body
+
+
+async def _send(cluster: KubernetesClient, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
     try:
-        return (POD_DIRECTORY / name).read_text().strip()
-    except OSError:
-        return ""
+        return await cluster.send(method, path, body)
+    except web.WebFailed as error:
+        raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
 
 
 class _User(msgspec.Struct):
@@ -115,7 +81,7 @@ async def review_token(cluster: KubernetesClient, token: str, account: ServiceAc
         "spec": {"token": token, "audiences": audiences},
     }
     path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
-    body = await cluster.call("POST", path, permission, msgspec.json.encode(asked))
+    body = await _call(cluster, "POST", path, permission, msgspec.json.encode(asked))
     status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:
@@ -136,14 +102,14 @@ class _Resource(msgspec.Struct):
 
 async def fetch_namespace_labels(cluster: KubernetesClient, namespace: str) -> dict[str, str]:
     """Return the labels of a namespace. The caller must have validated its name."""
-    body = await cluster.call("GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
+    body = await _call(cluster, "GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
     return _decode_response(body, _Resource).metadata.labels
 
 
 async def fetch_alias_metadata(cluster: KubernetesClient, account: ServiceAccount) -> dict[str, str]:
     """Return the account's annotations that are meant for its alias, without their prefix."""
     path = f"/api/v1/namespaces/{account.namespace}/serviceaccounts/{account.name}"
-    metadata = _decode_response(await cluster.call("GET", path, "`get` on serviceaccounts"), _Resource).metadata
+    metadata = _decode_response(await _call(cluster, "GET", path, "`get` on serviceaccounts"), _Resource).metadata
     if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
         raise PermissionDenied
     annotations = metadata.annotations.items()
@@ -155,7 +121,7 @@ async def service_account_exists(cluster: KubernetesClient, namespace: str, name
 
     The caller must have validated the names.
     """
-    response = await cluster.send("GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
+    response = await _send(cluster, "GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
     if response.status in {401, 403}:
         return None
     if response.status == 404:

@@ -4,9 +4,9 @@ from typing import Any, Final
 
 from strongroom_node.auth.kubernetes.account import load_public_key
 from strongroom_node.auth.kubernetes.engine import CONFIG, Config
-from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
+from strongroom_node.sdk.kubernetes.client import build_base_url
 from strongroom_node.sdk.request import Request
 
 PEM_KEYS_MAX: Final = 32
@@ -50,16 +50,6 @@ def _build_config(_before: Config | None, request: Request) -> Config:
         is_local_allowed=not request.get("disable_local_ca_jwt", False),
         uses_annotations=request.get("use_annotations_as_alias_metadata", False),
     )
-
-
-def build_base_url(host: str) -> str:
-    """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
-    try:
-        return web.parse_base_url(host if "://" in host else f"https://{host}")
-    except ValueError as error:
-        raise BadRequest(
-            "kubernetes_host must be a host, a host with a port, or a URL without user, query and fragment"
-        ) from error
 
 
 PATHS = CONFIG.paths(

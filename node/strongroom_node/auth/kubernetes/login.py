@@ -8,7 +8,6 @@ import structlog
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount, revalidate_token, validate_token
 from strongroom_node.auth.kubernetes.cluster import (
-    KubernetesClient,
     connect,
     fetch_alias_metadata,
     fetch_namespace_labels,
@@ -16,10 +15,11 @@ from strongroom_node.auth.kubernetes.cluster import (
     service_account_exists,
 )
 from strongroom_node.auth.kubernetes.engine import CONFIG, NAME, ROLES, KubernetesEngine, Role
-from strongroom_node.auth.kubernetes.selector import parse_selector
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.globs import matches_any
+from strongroom_node.sdk.kubernetes.client import KubernetesClient
+from strongroom_node.sdk.kubernetes.selector import parse_selector
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

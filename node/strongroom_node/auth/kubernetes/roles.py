@@ -5,9 +5,9 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.kubernetes.engine import NAME, ROLES, UID, Role
-from strongroom_node.auth.kubernetes.selector import parse_selector
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
+from strongroom_node.sdk.kubernetes.selector import parse_selector
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 

@@ -4,8 +4,9 @@ import pytest
 from support.fake_kubernetes import public_pem
 from support.mounted import json_of
 
-from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX, build_base_url
+from strongroom_node.auth.kubernetes.config import PEM_KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.kubernetes.client import build_base_url
 
 
 @pytest.mark.integration

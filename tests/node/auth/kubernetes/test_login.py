@@ -11,11 +11,11 @@ from support.fake_vault import running_fake
 from support.server import free_port
 
 from strongroom_node.auth.kubernetes import ENGINE
-from strongroom_node.auth.kubernetes import cluster as cluster_module
 from strongroom_node.auth.kubernetes import login as login_module
 from strongroom_node.sdk import web
 from strongroom_node.sdk.encoding import decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.kubernetes import client as client_module
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -226,7 +226,7 @@ async def test_addresses_are_bound_first(mount, cluster):
 
 async def test_whose_token_asks(mount, cluster, tmp_path, monkeypatch):
     """The configured one, else that of the pod as it is now, else the caller's own."""
-    monkeypatch.setattr(cluster_module, "POD_DIRECTORY", tmp_path)
+    monkeypatch.setattr(client_module, "POD_DIRECTORY", tmp_path)
 
     def bearer():
         return cluster.asked[-1].headers["Authorization"]
@@ -258,9 +258,9 @@ async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeyp
     system_ca.cert_pem.write_to_path(tmp_path / "system.crt")
     pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.crt"))
-    monkeypatch.setattr(cluster_module, "POD_DIRECTORY", tmp_path)
+    monkeypatch.setattr(client_module, "POD_DIRECTORY", tmp_path)
     monkeypatch.setattr(
-        cluster_module, "get_tls_context", web.create_tls_context
+        client_module, "get_tls_context", web.create_tls_context
     )  # uncached, so that it reads SSL_CERT_FILE
     with running_cluster_api(system_ca) as api:
         await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})

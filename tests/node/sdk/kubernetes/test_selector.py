@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.auth.kubernetes.selector import SELECTOR_CHARACTERS_MAX, parse_selector
+from strongroom_node.sdk.kubernetes.selector import SELECTOR_CHARACTERS_MAX, parse_selector
 
 LABELS = {"app": "shop", "tier": "web"}
 

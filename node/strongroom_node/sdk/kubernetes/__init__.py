@@ -1,0 +1,1 @@
+"""The Kubernetes API, for the auth method and the secrets engine."""

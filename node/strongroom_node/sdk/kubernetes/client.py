@@ -1,0 +1,72 @@
+"""A client of the Kubernetes API, with configured credentials or those of this node's pod."""
+
+import ssl
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+
+from strongroom_node.sdk import web
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+
+POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+"""Where Kubernetes mounts a pod's own token, which it rotates before expiry, and the API's CA certificates."""
+
+get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
+"""Cached because loading the system's CA certificates takes about 20 ms."""
+
+
+@dataclass(frozen=True, slots=True)
+class KubernetesClient:
+    """The API at `base`. `bearer_source` says whose token `bearer` is, for error messages."""
+
+    base: str
+    bearer: str = field(repr=False)
+    bearer_source: str
+    tls: ssl.SSLContext | None
+    send_request: Callable[..., Awaitable[web.WebResponse]] = web.send_request
+
+    async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
+        """Send a request and return the response, whatever its status. Raise WebFailed if there is none."""
+        headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
+        if body is not None:
+            headers["Content-Type"] = "application/json"
+        return await self.send_request(method, self.base + path, headers=headers, body=body, tls=self.tls)
+
+
+def create_client(host: str, ca_cert: str, token: str, *, setting: str, may_use_pod: bool) -> KubernetesClient:
+    """Create a client, whose `bearer` is empty if there is no token. `setting` names the field that holds `token`.
+
+    With `may_use_pod`, missing credentials are read from the pod. Do not cache the client, because Kubernetes rotates
+    them. Raises BadRequest for an invalid host, and UpstreamFailed for an invalid CA certificate.
+    """
+    bearer = token.strip()
+    source = setting if bearer else "the service account of this node's pod"
+    if may_use_pod:
+        bearer = bearer or _read_pod_file("token")
+        ca_cert = ca_cert or _read_pod_file("ca.crt")
+    base, tls = build_base_url(host), None
+    if base.startswith("https:"):
+        try:
+            tls = get_tls_context(ca_cert)
+        except ValueError as error:
+            raise UpstreamFailed("kubernetes_ca_cert contains no certificate") from error
+    return KubernetesClient(base, bearer, source, tls)
+
+
+def build_base_url(host: str) -> str:
+    """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
+    try:
+        return web.parse_base_url(host if "://" in host else f"https://{host}")
+    except ValueError as error:
+        raise BadRequest(
+            "kubernetes_host must be a host, a host with a port, or a URL without user, query and fragment"
+        ) from error
+
+
+def _read_pod_file(name: str) -> str:
+    try:
+        return (POD_DIRECTORY / name).read_text().strip()
+    except OSError:
+        return ""
