@@ -8,6 +8,7 @@ from strongroom_node.auth.ldap.lookup import BIND_FAILED, DirectoryUser, authent
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
+from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
 from strongroom_node.sdk.names import fold_case, is_plain
 from strongroom_node.sdk.path import Path
@@ -107,6 +108,8 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
             )
         except DirectoryFailed as error:
             raise BadRequest(format_multierror(str(error))) from None
+        except FilterInvalid as error:  # a template function, such as `slice`, may cut through an escape
+            raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
     if person is None:
         raise CredentialsInvalid(BIND_FAILED)
     return person

@@ -125,7 +125,7 @@ def _unescape_value(value: str) -> bytes:
 
     def byte(escaped: re.Match[bytes]) -> bytes:
         if escaped[1] is None:
-            raise FilterInvalid("a backslash in a search filter is followed by two hexadecimal digits")
+            raise FilterInvalid("a backslash in a search filter must be followed by two hexadecimal digits")
         return bytes.fromhex(escaped[1].decode())
 
     return _ESCAPE.sub(byte, value.encode("utf-8", "replace"))

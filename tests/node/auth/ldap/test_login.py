@@ -245,3 +245,10 @@ async def test_users_that_the_directory_tells_apart_share_neither_entity_nor_pol
         ]
         assert ("admin" in admin.policies, "admin" in other.policies) == (True, False)
         assert admin.entity_id != other.entity_id
+
+
+async def test_a_filter_template_that_truncates_an_escape_fails_with_its_cause(ldap):
+    await ldap.configure(userfilter='(cn={{ printf "%.3s" .Username }}*)')
+    assert (await ldap.login("ann", "ann-pw")).login.alias == "ann"
+    with pytest.raises(BadRequest, match="userfilter is invalid for this username: a backslash"):
+        await ldap.login("a*", "pw")
