@@ -9,6 +9,7 @@ from strongroom_node.auth.ldap.lookup import bind_search_account
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import Directory
+from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -47,10 +48,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
     async def change(connection: Connection) -> None:
         await connection.bind(account, present)
         await engine.system.require_active()  # else the next active node, which may rotate too, would not know it
-        if config.schema == "ad":  # Active Directory lacks RFC 3062 (MS-ADTS, section 3.1.1.3.1.5.1)
-            await connection.replace(account, "unicodePwd", f'"{new_password}"'.encode("utf-16-le"))
-        else:
-            await connection.set_password(account, new_password)
+        await change_password(connection, config.schema, account, new_password)
 
     try:
         present = await directory.run(lambda connection: bind_search_account(connection, config))

@@ -31,10 +31,10 @@ _ANYTHING: Final = element(0x87, b"objectClass")
 _START_TLS: Final = b"1.3.6.1.4.1.1466.20037"
 _NEW_PASSWORD: Final = b"1.3.6.1.4.1.4203.1.11.1"
 _PAGES: Final = b"1.2.840.113556.1.4.319"
-_REPLACE: Final = 2
 
 _BIND, _UNBIND, _SEARCH, _MODIFY, _EXTENDED = 0x60, b"\x42\x00", 0x63, 0x66, 0x77
 _BOUND, _ENTRY, _SEARCHED, _REFERENCE, _MODIFIED, _EXTENDED_ANSWER = 0x61, 0x64, 0x65, 0x73, 0x67, 0x78
+_ADD, _ADDED, _DELETE, _DELETED = 0x68, 0x69, 0x4A, 0x6B
 _CONTROLS: Final = 0xA0
 
 
@@ -47,11 +47,33 @@ class DirectoryDisconnected(DirectoryFailed):
 
 
 class DirectoryErrorResult(DirectoryFailed):
-    """The directory returned an error result code (RFC 4511, appendix A)."""
+    """The directory returned an error result code (RFC 4511, appendix A).
 
-    def __init__(self, code: int) -> None:
+    `diagnostic` is the server's own text. It is not part of the message, because it may quote the request.
+    """
+
+    def __init__(self, code: int, diagnostic: str = "") -> None:
         super().__init__(f"LDAP result code {code}")
         self.code = code
+        self.diagnostic = diagnostic
+
+
+class ModifyOperation(IntEnum):
+    """What a modification does with its values (RFC 4511, section 4.6; RFC 4525)."""
+
+    ADD = 0
+    DELETE = 1
+    REPLACE = 2
+    INCREMENT = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Modification:
+    """One change to an attribute. Without values, DELETE and REPLACE remove the attribute."""
+
+    operation: ModifyOperation
+    attribute: str
+    values: tuple[bytes, ...] = field(default=(), repr=False)
 
 
 class Scope(IntEnum):
@@ -197,12 +219,25 @@ class Connection:
 
     async def replace(self, dn: str, attribute: str, value: bytes) -> None:
         """Replace an attribute's values with a single value. Raises DirectoryErrorResult."""
-        values = element(SET, element(OCTETS, value))
-        change = element(
-            SEQUENCE, integer(_REPLACE, ENUMERATED), element(SEQUENCE, element(OCTETS, attribute.encode()), values)
+        await self.modify(dn, [Modification(ModifyOperation.REPLACE, attribute, (value,))])
+
+    async def modify(self, dn: str, modifications: Sequence[Modification]) -> None:
+        """Apply all modifications to an entry, or none. Raises DirectoryErrorResult."""
+        changes = (
+            element(SEQUENCE, integer(each.operation, ENUMERATED), _encode_attribute(each.attribute, each.values))
+            for each in modifications
         )
-        asked = element(_MODIFY, element(OCTETS, dn.encode()), element(SEQUENCE, change))
-        await self._send_and_confirm(asked, _MODIFIED)
+        request = element(_MODIFY, element(OCTETS, dn.encode()), element(SEQUENCE, *changes))
+        await self._send_and_confirm(request, _MODIFIED)
+
+    async def add(self, dn: str, attributes: Mapping[str, Sequence[bytes]]) -> None:
+        """Create an entry. Raises DirectoryErrorResult."""
+        encoded = (_encode_attribute(name, values) for name, values in attributes.items())
+        await self._send_and_confirm(element(_ADD, element(OCTETS, dn.encode()), element(SEQUENCE, *encoded)), _ADDED)
+
+    async def delete(self, dn: str) -> None:
+        """Delete an entry that has no children. Raises DirectoryErrorResult."""
+        await self._send_and_confirm(element(_DELETE, dn.encode()), _DELETED)
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
@@ -297,11 +332,16 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
 
 def _check_result(result: bytes) -> None:
     """Raise DirectoryErrorResult unless the result code is success."""
-    kind, code = elements(result)[0]
+    (kind, code), *rest = elements(result)
     if kind != ENUMERATED or not code:
         raise ValueError
     if any(code):
-        raise DirectoryErrorResult(int.from_bytes(code))
+        diagnostic = rest[1][1] if len(rest) > 1 else b""
+        raise DirectoryErrorResult(int.from_bytes(code), diagnostic.decode("utf-8", "replace"))
+
+
+def _encode_attribute(name: str, values: Sequence[bytes]) -> bytes:
+    return element(SEQUENCE, element(OCTETS, name.encode()), element(SET, *(element(OCTETS, each) for each in values)))
 
 
 def _parse_entry(content: bytes) -> Entry:
