@@ -10,12 +10,6 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
-from strongroom_node.engines.database.password_rotation import (
-    REQUEST_TIMEOUT_SECONDS,
-    compute_next_rotation,
-    parse_schedule,
-    select_period_or_schedule,
-)
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
@@ -33,6 +27,7 @@ from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RotationTimes, select_period_or_schedule
 
 FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
@@ -175,7 +170,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = update_connection(before, request), True
     engine.require_policy(config.password_policy)
-    parse_schedule(config.rotation_schedule, config.rotation_window, engine.system.now())
+    RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
     database = engine.create_database_client(name, config)
     if config.verify_connection:
         literal = update_connection(before, request, may_decode=False)
@@ -199,11 +194,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         CONFIGS.put(tx, name, before, config)
         if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
             now = engine.system.now()
-            at = (
-                now + REQUEST_TIMEOUT_SECONDS
-                if config.root.next
-                else compute_next_rotation(*config.rotation_times, now)
-            )
+            at = config.rotation_times.compute_after_step(config.root, now)
             task = engine.system.task(ROTATE.name, name)
             if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
                 at = min(at or task.at, task.at)  # `root-creds` may have disclosed the password

@@ -1,10 +1,8 @@
 """A database mount and its open connections."""
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
-from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -34,7 +32,6 @@ class DatabaseEngine(Engine):
         """Initialize the mount. Connections are opened on first use."""
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
-        self._rotating: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._running = BackgroundTasks()
         self._next: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
@@ -119,10 +116,6 @@ class DatabaseEngine(Engine):
         password = self.system.generate_password("")
         with suppress(RequestError):  # the thread pool's queue is full
             self._next = password, await self.system.run_blocking(compute_scram_verifier, password)
-
-    def get_rotation_lock(self, name: str) -> asyncio.Lock:
-        """Return the lock for a rotation, which a request and a scheduled task may start concurrently."""
-        return self._rotating.setdefault(name, asyncio.Lock())
 
     async def render_statements(
         self,

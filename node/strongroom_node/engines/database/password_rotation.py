@@ -1,7 +1,6 @@
 """Rotate the password of an existing user; see `sdk/rotation.py` for the order of steps."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -10,15 +9,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRejected
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.records import Struct
-from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.rotation import Account, PasswordRefused, Passwords, RotationRefused, rotate
-from strongroom_node.sdk.schedules import Schedule, ScheduleInvalid, read_schedule
-
-PERIOD_SECONDS_MIN: Final = 5
-
-REQUEST_TIMEOUT_SECONDS: Final = 60.0
-"""Upper bound on a rotation request. If the node fails during the request, a task resumes after this delay."""
 
 
 class RotationOutcomeUnknown(BadRequest):
@@ -132,38 +123,3 @@ def _build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:
         f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
         "stored until a retry succeeds"
     )
-
-
-def select_period_or_schedule(record: Struct, request: Request) -> Struct:
-    """Clear the period if the request sets a schedule, and vice versa. Raises BadRequest if it sets both."""
-    schedule, period = request.get("rotation_schedule", ""), request.get("rotation_period", 0.0)
-    if schedule and period:
-        raise BadRequest("mutually exclusive fields rotation_period and rotation_schedule were both specified")
-    if schedule:
-        return replace(record, rotation_period=0.0)
-    if period:
-        return replace(record, rotation_schedule="", rotation_window=0.0)
-    return record
-
-
-def parse_schedule(line: str, window: float, now: float) -> Schedule | None:
-    """Parse a cron expression, or return None if it is empty. Raises BadRequest."""
-    try:
-        return read_schedule(line, window, now) if line else None
-    except ScheduleInvalid as error:
-        raise BadRequest(str(error)) from None
-
-
-def find_next_window(line: str, window: float, passwords: Passwords, now: float) -> float | None:
-    """Return the next scheduled time if the window is closed, or None if the rotation may run now or has begun."""
-    if not line or passwords.next:
-        return None
-    schedule = Schedule(line, window)
-    return None if schedule.is_open(now) else schedule.next_time(now)
-
-
-def compute_next_rotation(period: float, line: str, window: float, now: float) -> float:
-    """Return the time of the next rotation in Unix seconds; 0 means never."""
-    if line:
-        return Schedule(line, window).next_time(now)
-    return now + period if period else 0.0

@@ -10,6 +10,7 @@ import msgspec
 from strongroom_node.engines.database.plugins.port import TLSFiles
 from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RotationTimes
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
 
@@ -57,11 +58,16 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.root.given.username
 
     @property
-    def rotation_times(self) -> tuple[float, str, float]:
+    def rotation_times(self) -> RotationTimes:
         """Return the period, schedule and window of root password rotation."""
         if self.disable_automated_rotation:
-            return 0.0, "", 0.0
-        return self.rotation_period, self.rotation_schedule, self.rotation_window
+            return RotationTimes()
+        return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
+
+    @property
+    def passwords(self) -> Passwords:
+        """Return the root user's passwords."""
+        return self.root
 
     @property
     def tls(self) -> TLSFiles:
@@ -120,6 +126,15 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     credential_config: dict[str, str] = {}
     passwords: Passwords = Passwords(given=Account(username=""))
     skip_import_rotation: bool = False
+
+    @property
+    def rotation_times(self) -> RotationTimes:
+        """Return the period, schedule and window of password rotation."""
+        return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
+
+    def with_rotation_step(self, passwords: Passwords) -> "StaticRole":
+        """Return the role after one step of a rotation."""
+        return msgspec.structs.replace(self, passwords=passwords)
 
 
 CONNECTIONS_MAX: Final = 1000

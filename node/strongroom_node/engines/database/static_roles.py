@@ -1,6 +1,6 @@
 """Static roles: existing database users whose passwords are rotated automatically."""
 
-import asyncio
+from functools import partial
 from typing import Any, Final
 
 import structlog
@@ -8,29 +8,20 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import ConnectionNotConfigured, DatabaseEngine
-from strongroom_node.engines.database.password_rotation import (
-    PERIOD_SECONDS_MIN,
-    REQUEST_TIMEOUT_SECONDS,
-    PasswordRotation,
-    RotationOutcomeUnknown,
-    compute_next_rotation,
-    find_next_window,
-    parse_schedule,
-    select_period_or_schedule,
-)
+from strongroom_node.engines.database.password_rotation import PasswordRotation, RotationOutcomeUnknown
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC, Config, StaticRole
 from strongroom_node.engines.database.role_warnings import list_statement_warnings
 from strongroom_node.engines.database.roles import RoleNotAllowed, require_allowed, validate_credential_type
 from strongroom_node.engines.database.statements import StatementsField, parse_statements
-from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, format_multierror
+from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
+from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RotationScheduler, describe_rotation, select_period_or_schedule
 from strongroom_node.sdk.tasks import TaskType
-from strongroom_node.sdk.timestamps import format_micros, micros
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
@@ -54,16 +45,15 @@ FIELDS: Final = {
 
 GROUPS_LISTED_MAX: Final = 8
 
-ROTATION_WAIT_SECONDS: Final = 2.0
-POLL_INTERVAL_SECONDS: Final = 0.05
-
 DISALLOWED_RETRY_SECONDS: Final = 3600.0
 """Retry interval for a role that its connection no longer allows, or whose connection was deleted."""
+
+SCHEDULER: Final = RotationScheduler("rotate-role", STATIC, noun="role", get_system=lambda _name, role: role.db_name)
 
 _log = structlog.get_logger("database")
 
 
-def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
+def _build_role(before: StaticRole | None, request: Request, now: float) -> StaticRole:
     role = apply_request_fields(before or StaticRole(), request)
     if not role.db_name:
         raise BadRequest("database name is a required field")
@@ -72,10 +62,7 @@ def _build_role(before: StaticRole | None, request: Request) -> StaticRole:
     if before is not None and (role.username, role.second_username) != (before.username, before.second_username):
         raise BadRequest("cannot update static account username")
     role = select_period_or_schedule(role, request)
-    if not (role.rotation_schedule or role.rotation_period):
-        raise BadRequest("rotation_period is required to create static accounts")
-    if not role.rotation_schedule and role.rotation_period < PERIOD_SECONDS_MIN:
-        raise BadRequest(f"rotation_period must be {PERIOD_SECONDS_MIN} seconds or more")
+    role.rotation_times.validate(now, is_required=True)
     validate_credential_type(role.credential_type, role.credential_config)
     return role
 
@@ -89,16 +76,15 @@ def _require_usable(name: str, role: StaticRole, config: Config) -> None:
 
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a role. If the database rejects the initial rotation, the write is reverted."""
-    role = _build_role(STATIC.find(engine, request), request)
+    role = _build_role(STATIC.find(engine, request), request, engine.system.now())
     if config := CONFIGS.get(engine.view, role.db_name):
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         before = STATIC.get(tx, name)  # includes a password that a rotation may just have stored
-        role = _build_role(before, request)
+        role = _build_role(before, request, now)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
-        parse_schedule(role.rotation_schedule, role.rotation_window, now)
         engine.require_policy(role.credential_config.get("password_policy", ""))
         database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
@@ -112,9 +98,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             account = Account(username=role.username, password="" if begins else request.get("password", ""))
             other = Account(username=role.second_username) if role.second_username else None
             role = replace(role, passwords=Passwords(given=account, other=other, changed_at=0.0 if begins else now))
-        STATIC.put(tx, name, before, role)
-        at = now + REQUEST_TIMEOUT_SECONDS if begins else _compute_rotation_after_write(role, now)
-        engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
+        SCHEDULER.put(engine, tx, name, role)
     await tx.commit()
     if begins:
         try:
@@ -122,7 +106,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except RotationOutcomeUnknown:
             raise
         except BadRequest as error:
-            await _put_or_delete_role(engine, name, before)  # the database rejected the rotation and is unchanged
+            await SCHEDULER.replace_existing(engine, name, before)  # the database is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username:
         warnings.append(await _warn_if_memberships_differ(database, role))
@@ -150,37 +134,8 @@ async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> s
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The database user is not changed."""
-    await _put_or_delete_role(engine, STATIC.key(request), None)
+    await SCHEDULER.replace_existing(engine, STATIC.key(request), None)
     return None
-
-
-async def _put_or_delete_role(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
-    """Replace a role's record and reschedule its rotation, or delete both if `role` is None."""
-    with engine.view.transaction() as tx:
-        before = STATIC.get(tx, name)
-        if before is not None:
-            STATIC.put(tx, name, before, role)
-            at = _compute_rotation_after_write(role, engine.system.now()) if role else 0
-            engine.system.schedule(tx, ROTATE.name, name, at, role.db_name if role else "")
-    await tx.commit()
-
-
-def _compute_next_rotation(role: StaticRole, now: float) -> float:
-    return compute_next_rotation(role.rotation_period, role.rotation_schedule, role.rotation_window, now)
-
-
-def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
-    """Return the next rotation time after a role is written.
-
-    A period counts from the last rotation, so repeated writes cannot postpone it.
-    """
-    if role.passwords.next:
-        return now + REQUEST_TIMEOUT_SECONDS
-    return (
-        _compute_next_rotation(role, now)
-        if role.rotation_schedule
-        else max(now, _compute_next_rotation(role, role.passwords.changed_at))
-    )
 
 
 # --- rotations
@@ -188,24 +143,11 @@ def _compute_rotation_after_write(role: StaticRole, now: float) -> float:
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it."""
-    async with engine.get_rotation_lock(name):
+    async with SCHEDULER.get_lock(engine, name):
         role = STATIC.get(engine.view, name)
         if role is None:
             return ""
-
-        async def store(before: Passwords, after: Passwords) -> None:
-            with engine.view.transaction() as tx:
-                current = STATIC.get(tx, name)
-                if current is None or current.passwords != before:
-                    raise Unavailable("the role was modified concurrently")
-                changed = replace(current, passwords=after)
-                STATIC.put(tx, name, current, changed)
-                if not is_task:
-                    now = engine.system.now()
-                    at = now + REQUEST_TIMEOUT_SECONDS if after.next else _compute_next_rotation(changed, now)
-                    engine.system.schedule(tx, ROTATE.name, name, at, role.db_name)
-            await tx.commit()
-
+        store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
         database = engine.get_database(role.db_name)
         _require_usable(name, role, database.config)
         engine.resting.pop(name, None)
@@ -223,20 +165,14 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
 
     A missed window defers it to the next window. A missing or disallowed connection is retried later.
     """
-    role, now = STATIC.get(engine.view, name), engine.system.now()
-    if role is None:
-        return None
-    if later := find_next_window(role.rotation_schedule, role.rotation_window, role.passwords, now):
-        return later
     try:
-        await _rotate(engine, name, is_task=True)
+        return await SCHEDULER.run_task(partial(_rotate, is_task=True), engine, name)
     except (RoleNotAllowed, ConnectionNotConfigured) as error:
         reason = type(error).__name__
         if engine.resting.get(name) != reason:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
             engine.resting[name] = reason
-        return now + DISALLOWED_RETRY_SECONDS
-    return _compute_next_rotation(role, engine.system.now())
+        return engine.system.now() + DISALLOWED_RETRY_SECONDS
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -257,52 +193,24 @@ def describe_role(role: StaticRole) -> dict[str, Any]:
         "db_name": role.db_name,
         "username": role.username,
         "rotation_statements": role.rotation_statements,
-        **_describe_rotation(role),
+        **describe_rotation(role),
         **({"second_username": role.second_username} if role.second_username else {}),
         **({"skip_import_rotation": True} if role.skip_import_rotation else {}),
         **({"credential_config": role.credential_config} if role.credential_config else {}),
     }
 
 
-def _describe_rotation(role: StaticRole) -> dict[str, Any]:
-    times: dict[str, Any] = {"rotation_period": role.rotation_period}
-    if role.rotation_schedule:
-        times = {"rotation_schedule": role.rotation_schedule, "rotation_window": role.rotation_window}
-    return {**with_whole_seconds(times), "last_vault_rotation": format_micros(micros(role.passwords.changed_at))}
-
-
 async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
-    """Return the current credentials. During a rotation, wait briefly, because the password is about to change."""
-    role = STATIC.find(engine, request)
-    deadline = asyncio.get_running_loop().time() + ROTATION_WAIT_SECONDS
-    while role is not None and _is_password_being_rotated(engine, STATIC.key(request), role):
-        if asyncio.get_running_loop().time() > deadline:
-            break
-        await asyncio.sleep(POLL_INTERVAL_SECONDS)
-        role = STATIC.find(engine, request)
+    """Return the current credentials."""
+    name = STATIC.key(request)
+    role = await SCHEDULER.read_after_rotation(engine, name)
     if role is None:
-        raise BadRequest(f"unknown role: {STATIC.key(request)}")
-    require_allowed(STATIC.key(request), engine.get_config(role.db_name))
-    if not role.passwords.given.password and (role.passwords.next or not role.passwords.changed_at):
-        raise Unavailable("the first password of this role is not set yet")
-    account, task = role.passwords.given, engine.system.task(ROTATE.name, STATIC.key(request))
-    ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
-    data = {"username": account.username, "password": account.password, "ttl": int(ttl), **_describe_rotation(role)}
-    if not role.passwords.next or role.passwords.refusals or role.passwords.other is not None:
-        return Response(data=data)
-    warning = "the password is being rotated: if it is rejected, use next_password or read again"
-    return Response(data={**data, "next_password": role.passwords.next}, warnings=[warning])
+        raise BadRequest(f"unknown role: {name}")
+    require_allowed(name, engine.get_config(role.db_name))
+    return SCHEDULER.build_credentials(engine, name, role)
 
 
-def _is_password_being_rotated(engine: DatabaseEngine, name: str, role: StaticRole) -> bool:
-    """Return whether the current password is being replaced now, as opposed to awaiting a retry after a failure."""
-    if role.passwords.changed_at and (not role.passwords.next or role.passwords.other is not None):
-        return False
-    task = engine.system.task(ROTATE.name, name)
-    return task is None or not task.error
-
-
-ROTATE: Final = TaskType("rotate-role", _run_scheduled_rotation)
+ROTATE: Final = TaskType(SCHEDULER.task, _run_scheduled_rotation)
 
 PATHS = (
     *STATIC.paths(
