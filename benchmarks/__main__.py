@@ -18,6 +18,7 @@ PROGRAMS = {
     "profile": "benchmarks.macro.profile",
     "report": "benchmarks.report.run",
     "scale": "benchmarks.macro.scale",
+    "move": "benchmarks.macro.move",
     "search": "benchmarks.macro.search",
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",

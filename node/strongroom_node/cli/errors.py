@@ -5,6 +5,8 @@ from typing import Final
 OK: Final = 0
 USAGE_ERROR: Final = 1
 SERVER_ERROR: Final = 2
+PENDING: Final = 2
+"""A command printed its plan, and needs -yes to carry it out."""
 
 
 class CommandFailed(Exception):

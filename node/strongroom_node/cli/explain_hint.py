@@ -1,5 +1,6 @@
 """The `policy explain` command that is suggested after a 403."""
 
+import re
 import shlex
 from typing import Final
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -7,6 +8,8 @@ from urllib.parse import parse_qs, unquote, urlsplit
 _OPERATIONS: Final = {"LIST": "list", "PATCH": "patch", "DELETE": "delete", "PUT": "write", "POST": "write"}
 _PREFLIGHT: Final = "sys/internal/ui/mounts/"
 """The `kv` commands look up the mount first. A 403 there concerns the rest of the path."""
+_TOOL_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
+"""A tool such as `kv move` was allowed, but one of the paths that it touches was not."""
 
 
 def format_explain_hint(program: str, cause: BaseException | None) -> str:
@@ -18,4 +21,8 @@ def format_explain_hint(program: str, cause: BaseException | None) -> str:
         return ""
     is_list = parse_qs(url.query).get("list") == ["true"]
     operation = "list" if is_list else _OPERATIONS.get(getattr(cause, "method", ""), "read")
+    if denial := next(filter(None, map(_TOOL_DENIAL.match, getattr(cause, "errors", ()))), None):
+        operation, path = denial.groups("")
+        if not path or not path.isprintable():
+            return ""
     return f"\nTo see why: {program} policy explain {operation} {shlex.quote(path)}"

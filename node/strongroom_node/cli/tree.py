@@ -52,6 +52,7 @@ _KV = CommandGroup(
     "Interact with key-value storage",
     "Works with keys and values in both versions of the KV engine, and detects the version of each path.",
     {
+        "copy": _make_leaf("kv_move:COPY", "Copies secrets with all their versions"),
         "delete": _make_leaf("kv_versions:DELETE", "Deletes versions of a key"),
         "destroy": _make_leaf("kv_versions:DESTROY", "Removes versions of a key for good"),
         "enable-versioning": _make_leaf("kv_versions:ENABLE_VERSIONING", "Turns on versioning"),
@@ -59,6 +60,7 @@ _KV = CommandGroup(
         "get": _make_leaf("kv:GET", "Retrieves data"),
         "list": _make_leaf("kv:LIST", "Lists keys"),
         "metadata": _KV_METADATA,
+        "move": _make_leaf("kv_move:MOVE", "Moves secrets with all their versions"),
         "patch": _make_leaf("kv:PATCH", "Updates fields without overwriting the others"),
         "put": _make_leaf("kv:PUT", "Sets or updates data"),
         "rollback": _make_leaf("kv_versions:ROLLBACK", "Rolls back to an earlier version of data"),

@@ -90,7 +90,8 @@ class Permission:
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
 
-    def _is_constrained(self, operation: Operation) -> bool:
+    def is_constrained(self, operation: Operation) -> bool:
+        """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
         if self.min_wrapping_ttl or self.max_wrapping_ttl:
             return True
         if operation in _PAGED:
@@ -112,7 +113,7 @@ class Permission:
         """Authorize an operation. The decision is cached in `decisions` if it depends only on the operation."""
         if not self.bits & capability.REQUIRED[operation]:
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=False))
-        if not self._is_constrained(operation):
+        if not self.is_constrained(operation):
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=True))
         violation = self.find_violation(operation, data, wrap_ttl, has_wrap, fields)
         return self._build_decision(operation, allowed=violation is None)

@@ -2,8 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from typing import Final
+
+SLICE_SECONDS: Final = 0.002
 
 
 class ScanScheduler:
@@ -20,3 +23,14 @@ class ScanScheduler:
             start = time.perf_counter()
             yield
             await asyncio.sleep((time.perf_counter() - start) * idle_factor)
+
+    async def run_steps(self, steps: Iterator[object]) -> None:
+        """Exhaust an iterator whose steps are short and synchronous, in slices of SLICE_SECONDS."""
+        while True:
+            async with self.run_slice():
+                deadline = time.perf_counter() + SLICE_SECONDS
+                for _ in steps:
+                    if time.perf_counter() >= deadline:
+                        break
+                else:
+                    return

@@ -1,4 +1,4 @@
-"""The cursors of `sys/search`.
+"""The cursors of `sys/search` and `sys/move`.
 
 A scan may stop at a name that the caller must not see. A cursor is therefore encrypted with AES-SIV (RFC 5297), and the
 name is padded so that its length is hidden too. The query is the associated data: a caller who could reuse a cursor
@@ -38,5 +38,5 @@ def decrypt_cursor(key: bytes, query: bytes, cursor: str) -> Position:
     try:
         plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [query])
     except (InvalidTag, binascii.Error, ValueError):
-        raise BadRequest("after is not a cursor of this search with this token; start the search again") from None
+        raise BadRequest("after is not a cursor of this query with this token; start again without it") from None
     return Position(plaintext[_NAME_BYTES:].decode(), plaintext[:_NAME_BYTES].rstrip(b"\0").decode())

@@ -15,14 +15,13 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill.load import TIMEOUT_SECONDS, LoadGenerator
 from strongroom_node.cli.drill.report import build_report, format_report
 from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
-from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 PATH: Final = "sys/drill"
 FAILED: Final = 1
-PENDING: Final = 2
 UNREACHABLE_SECONDS_MAX: Final = 30
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0

@@ -6,14 +6,11 @@ from typing import Any, Final
 
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
-
-PENDING: Final = 2
-"""The exit code of a plan that was printed and not applied."""
 
 _COUNTS: Final = {
     "Tokens": "tokens",

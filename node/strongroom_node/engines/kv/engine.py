@@ -61,9 +61,14 @@ class KVEngine(Engine):
         return self.view.get_checked(METADATA + path, record.decode_secret)
 
 
+def generate_secret_id() -> str:
+    """Generate the ID under which a secret's data is stored."""
+    return random_base62(_ID_CHARACTERS)
+
+
 def new_secret(now: int) -> SecretMetadata:
     """Create a record with no versions and a new random ID."""
-    return SecretMetadata(id=random_base62(_ID_CHARACTERS), created=now, updated=now)
+    return SecretMetadata(id=generate_secret_id(), created=now, updated=now)
 
 
 def build_data_key(secret: SecretMetadata, number: int) -> str:

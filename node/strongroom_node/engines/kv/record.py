@@ -98,6 +98,10 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         """Return the numbers of the versions that have data: all that are not destroyed."""
         return [number for number, version in enumerate(self.versions, self.first_version) if not version.destroyed]
 
+    def has_deleted_versions(self, now: int) -> bool:
+        """Return whether any version is deleted and could be undeleted."""
+        return any(0 < version.deleted <= now and not version.destroyed for version in self.versions)
+
     def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:
         """Describe a version for the response to a data read or write."""
         return {

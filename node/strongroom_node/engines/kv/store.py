@@ -6,6 +6,7 @@ from typing import Final
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG, METADATA, KVEngine, build_data_key
 from strongroom_node.engines.kv.record import Config, SecretMetadata
+from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
 
 _CONFIG_DEFAULT: Final = Config()
@@ -48,3 +49,11 @@ def store_secret(
 def list_data_keys(secret: SecretMetadata) -> list[str]:
     """Return the storage keys of all versions that have data."""
     return [build_data_key(secret, number) for number in secret.list_stored_versions()]
+
+
+def load_body(tx: Transaction, path: str, secret: SecretMetadata, number: int) -> bytes:
+    """Read the JSON of a version that is not destroyed. Raises Internal if it is missing, as in a corrupt store."""
+    body = tx.get(build_data_key(secret, number))
+    if body is None:
+        raise Internal(f"the data of version {number} of {path} is missing")
+    return body

@@ -1,0 +1,93 @@
+"""`kv move` and `kv copy`."""
+
+from functools import partial
+from typing import Any, Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import ProgressLine
+
+
+def format_count(count: int, noun: str) -> str:
+    """Format a count with its noun, such as `1 secret` or `2,000 secrets`."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
+    source, target = context.arguments
+    body = {"from": source, "to": target, "copy": is_copy, "batched": context.flags.get_bool("batched")}
+    verb, doing, done = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
+    with ProgressLine(context.streams.stderr) as progress:
+        progress.show_bar("Checking", 0)
+        plan = context.call(f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
+    is_table, is_confirmed = context.format == "table", context.flags.get_bool("yes")
+    if is_table:
+        context.streams.print_line(escape_controls(f"Plan: {verb} {_describe_transfer(plan)}."))
+        if plan["already_copied"]:
+            context.streams.print_line(f"Copied earlier: {format_count(plan['already_copied'], 'secret')}.")
+    result = {**plan, **_run_batches(context, doing, body, plan["secrets"])} if is_confirmed else plan
+    if not is_table:
+        print_value(
+            context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_confirmed}
+        )
+    elif is_confirmed:
+        context.streams.print_line(escape_controls(f"Success! {done} {_describe_transfer(result)}."))
+    elif plan["secrets"]:
+        context.streams.print_line("To do it, repeat the command with -yes.")
+    return PENDING if plan["secrets"] and not is_confirmed else OK
+
+
+def _run_batches(context: Context, doing: str, body: dict[str, Any], total: int) -> dict[str, int]:
+    """Follow the cursors to the end, and return the numbers of secrets and versions. An atomic move has one batch."""
+    counts, cursor = {"secrets": 0, "versions": 0}, ""
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            progress.show_bar(doing, counts["secrets"] / max(total, 1))
+            try:
+                data = context.call(
+                    f"Error {doing.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
+                ).data()
+            except CommandFailed as error:
+                if not cursor:
+                    raise
+                advice = f"{counts['secrets']:,} of {total:,} secrets are done. Repeat the command to continue."
+                raise CommandFailed(f"{error}\n\n{advice}") from error
+            counts, cursor = {name: count + data[name] for name, count in counts.items()}, data["next"]
+            if not cursor:
+                return counts
+
+
+def _describe_transfer(data: dict[str, Any]) -> str:
+    secrets, versions = format_count(data["secrets"], "secret"), format_count(data["versions"], "version")
+    return f"{secrets} with {versions} from {data['from']} to {data['to']}"
+
+
+def _declare_command(verb: str, text: str) -> Command:
+    return Command(
+        "[options] SOURCE DESTINATION",
+        f"""{text}
+The path of a folder ends with a slash. If a secret is denied or its destination exists,
+nothing changes. Without -yes, the command prints its plan and exits with 2.
+
+    $ vault kv {verb} -yes secret/team/ secret/shop/""",
+        partial(_transfer_secrets, is_copy=verb == "copy"),
+        flags=(
+            FORMAT,
+            Flag("batched", "Use several transactions, for a large folder. Repeat the command to resume.", kind="bool"),
+            Flag("yes", f"{verb.capitalize()} the secrets after printing the plan.", kind="bool"),
+        ),
+        arguments_min=2,
+        arguments_max=2,
+    )
+
+
+MOVE: Final = _declare_command(
+    "move", "Moves a KV v2 secret or folder with all versions, atomically, also to another mount."
+)
+COPY: Final = _declare_command(
+    "copy", "Copies a KV v2 secret or folder with all versions, atomically, also to another mount."
+)

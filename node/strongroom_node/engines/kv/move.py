@@ -1,0 +1,58 @@
+"""Move or copy KV v2 secrets with all their versions, within a mount or between two."""
+
+from dataclasses import dataclass
+
+import msgspec
+
+from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
+from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
+from strongroom_storage.transaction import Transaction
+
+
+@dataclass(frozen=True, slots=True)
+class SecretMover:
+    """Moves secrets from one engine to another, which may be the same. With `is_copy`, the source stays."""
+
+    source: KVEngine
+    target: KVEngine
+    is_copy: bool
+
+    @property
+    def is_same_mount(self) -> bool:
+        """Return whether the source and the target are in one mount."""
+        return self.source.mount.uuid == self.target.mount.uuid
+
+    @property
+    def is_rename(self) -> bool:
+        """Return whether only records move. Data is stored under the secret's ID, so a rename does not touch it."""
+        return not self.is_copy and self.is_same_mount
+
+    def measure(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:
+        """Return the number of values that `transfer` would copy, and the most bytes that it adds to a transaction."""
+        prefix_bytes = len(self.source.view.prefix) + len(self.target.view.prefix)
+        size = record_bytes + prefix_bytes + len((METADATA + name + METADATA + target_name).encode())
+        if self.is_rename:
+            return 0, size
+        keys = list_data_keys(secret)
+        return len(keys), size + sum(prefix_bytes + 2 * len(key) + self.source.view.size_of(key) for key in keys)
+
+    def transfer(
+        self, source_tx: Transaction, target_tx: Transaction, name: str, target_name: str, secret: SecretMetadata
+    ) -> None:
+        """Move or copy one secret to a free name. The two transactions are one, on the view of each engine."""
+        if self.is_rename:
+            store_secret(self.source, source_tx, name, None)
+            store_secret(self.target, target_tx, target_name, secret)
+            return
+        numbers = secret.list_stored_versions()
+        bodies = ((number, load_body(source_tx, name, secret, number)) for number in numbers)
+        copy = msgspec.structs.replace(secret, id=generate_secret_id())
+        store_secret(self.target, target_tx, target_name, copy, bodies=bodies)
+        if not self.is_copy:
+            store_secret(self.source, source_tx, name, None, erased_keys=[build_data_key(secret, n) for n in numbers])
+
+
+def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:
+    """Return whether two records have the same history, down to each timestamp."""
+    return msgspec.structs.replace(copy, id=secret.id) == secret

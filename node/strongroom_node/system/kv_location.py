@@ -1,0 +1,116 @@
+"""The KV v2 secret or folder that a request to `sys/move` or `sys/undo` names, and the caller's access to it."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from strongroom_node.core.components import Components
+from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount, list_secret_names
+from strongroom_node.engines.kv.engine import METADATA, KVEngine
+from strongroom_node.engines.kv.upgrade import finish_upgrade
+from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_storage.entry import KEY_BYTES_MAX
+
+PATH_CHARACTERS_MAX: Final = 1024
+"""Above the longest mount path plus the longest name."""
+
+_PAGE_NAMES: Final = 256
+_WRITE_BODY: Final[dict[str, object]] = {"data": {}}
+
+
+@dataclass(frozen=True, slots=True)
+class KVLocation:
+    """A secret, or a folder if `name` is empty or ends with a slash. Names are relative to the engine's mount."""
+
+    engine: KVEngine
+    name: str
+
+    @property
+    def is_folder(self) -> bool:
+        """Return whether this is a folder."""
+        return not self.name or self.name.endswith("/")
+
+    @property
+    def path(self) -> str:
+        """Return the path as the `kv` commands take it."""
+        return self.engine.mount.path + self.name
+
+    def build_api_path(self, prefix: str, name: str) -> str:
+        """Return the API path of a secret of this mount under a prefix such as `data`."""
+        return f"{self.engine.mount.path}{prefix}/{name}"
+
+    def contains(self, name: str) -> bool:
+        """Return whether a name is this secret, or is below this folder."""
+        return name.startswith(self.name) if self.is_folder else name == self.name
+
+    def iter_names(self, after: str = "") -> Iterator[str]:
+        """Yield the sorted names of the existing secrets at this location that follow `after`."""
+        view = self.engine.view
+        if not self.is_folder:
+            if self.name > after and view.index_of(METADATA + self.name):
+                yield self.name
+            return
+        while names := list_secret_names(view, self.name, after, _PAGE_NAMES):
+            yield from names
+            after = names[-1]
+
+    def require_storable(self, name: str) -> None:
+        """Raise BadRequest if a name is too long for a secret of this mount."""
+        if len((self.engine.view.prefix + METADATA + name).encode()) > KEY_BYTES_MAX:
+            raise BadRequest(f"the path {self.engine.mount.path}{name} is too long")
+
+
+class KVCaller:
+    """The caller of a tool, whose policies apply to each path that the tool touches."""
+
+    def __init__(self, request: Request, acl: ACL) -> None:
+        self.request = request
+        self.acl = acl
+
+    def is_allowed(self, operation: Operation, path: str) -> bool:
+        """Return whether the policies allow an operation. A write is checked as one that has only `data`."""
+        is_data_write = operation in {Operation.CREATE, Operation.UPDATE}
+        return self.acl.check(operation, path, _WRITE_BODY if is_data_write else None).allowed
+
+    def require(self, operation: Operation, path: str) -> None:
+        """Raise PermissionDenied, naming the path, unless the policies allow an operation."""
+        if not self.is_allowed(operation, path):
+            raise self.deny(f'the token lacks "{operation}" on {path}')
+
+    def deny(self, reason: str) -> PermissionDenied:
+        """Mark the request as denied for the audit log, and return the error to raise."""
+        self.request.is_allowed = False
+        return PermissionDenied(f"permission denied: {reason}")
+
+
+async def load_caller(parts: Components, request: Request) -> KVCaller:
+    """Return the caller of a request that has passed the policy check."""
+    if request.auth is None:
+        raise PermissionDenied
+    return KVCaller(request, await parts.acl_resolver.load_acl(request.auth, request.identity_policies))
+
+
+async def resolve_location(parts: Components, caller: KVCaller, field: str) -> KVLocation:
+    """Resolve the path in a field of the request. Raises BadRequest or PermissionDenied.
+
+    A caller without access to a mount gets the same error whether or not the mount exists.
+    """
+    path: str = caller.request.get(field, "").removeprefix("/")
+    if not path:
+        raise BadRequest(f"{field} is required")
+    if not path.isprintable() or {"", ".", ".."}.intersection(path.removesuffix("/").split("/")):
+        raise BadRequest(f'{field} must not contain control characters, or segments that are empty, "." or ".."')
+    route = parts.router.find(path)
+    if not caller.acl.has_mount_access(path.removesuffix("/") + "/" if route is None else route.mount.path):
+        raise caller.deny(f"the token has no access to {path}")
+    if route is None or route.mount.tainted or not is_kv_mount(route.mount):
+        raise BadRequest(f"{path} is not in a KV mount")
+    if not is_versioned_mount(route.mount) or not isinstance(route.engine, KVEngine):
+        raise BadRequest(f"{route.mount.path} is KV version 1; upgrade it first with `kv enable-versioning`")
+    if not route.engine.is_upgraded:
+        await finish_upgrade(route.engine)
+    location = KVLocation(route.engine, path[len(route.mount.path) :])
+    location.require_storable(location.name)
+    return location
