@@ -77,6 +77,7 @@ class ServerConfig:
     disable_performance_standby: bool = setting(values.read_boolean, default=False)
     disable_sentinel_trace: bool = setting(values.read_boolean, default=False)
     disable_sscts: bool = setting(values.read_boolean, default=False, aliases=("disable_ssct_tokens",))
+    disable_usage_tracking: bool = setting(values.read_boolean, default=False)
     raw_storage_endpoint: bool = setting(values.read_boolean, default=False)
     introspection_endpoint: bool = setting(values.read_boolean, default=False)
     enable_response_header_hostname: bool = setting(values.read_boolean, default=False)

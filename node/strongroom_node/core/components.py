@@ -16,6 +16,7 @@ from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.system_view import EngineServices
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
 from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
+from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.expiration.index import LeaseIndex
@@ -28,9 +29,11 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
+from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import TTLLimits
+from strongroom_node.usage.counting import ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 
@@ -63,6 +66,7 @@ class Components:
     long_work: ThreadPool
     login_work: ThreadPool
     watchers: WatchRegistry
+    usage: NamespaceUsage
 
     def close(self) -> None:
         """Stop the thread pools."""
@@ -129,6 +133,7 @@ def build_components(
         long_work=services.long_work,
         login_work=services.login_work,
         watchers=WatchRegistry(),
+        usage=NamespaceUsage(ProcessCounters(now, is_enabled=config.tracks_usage), ROOT_ID, barrier.view, mounts, now),
     )
 
 

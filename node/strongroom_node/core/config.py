@@ -33,3 +33,4 @@ class CoreConfig:
     snapshot_dirs: tuple[str, ...] = ()
     folder: Path | None = None
     """The node's data directory; None if it stores no files."""
+    tracks_usage: bool = True

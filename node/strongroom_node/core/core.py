@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ from strongroom_node.core.mounts.manager import MountManager
 from strongroom_node.core.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.settings import ClusterSettings
+from strongroom_node.core.usage_service import UsageService
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
@@ -100,6 +102,7 @@ class Core:
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
+        self.usage = UsageService(self, lambda _namespace_id: nullcontext(parts.usage))
         drill_cluster = self.cluster.drill_cluster
         self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
         self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
@@ -157,6 +160,7 @@ class Core:
         await self.activity.start()
         self.auditing.start_delivery()
         self.background.start("watch", partial(self.parts.watchers.run, self._get_watch_state))
+        self.background.start("usage", self.usage.run_flushes)
         for name, loop in self.host.companions.items():
             self.background.start(name, loop)
         _log.info("vault is unsealed")
@@ -192,6 +196,7 @@ class Core:
         self.duties.start("expiration", parts.expiration.run)
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
+        self.duties.start("usage", self.usage.run_maintenance)
         self.duties.start("seal", self.keeper.maintain_seal_when_elected)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)

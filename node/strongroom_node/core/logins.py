@@ -148,6 +148,7 @@ class LoginProcessor:
         context = LoginContext(path, mount.config.token_type, parts.mounts.get_mount_ttl_limits(mount))
         decided = draft_login_token(login, entity_id, identity_policies, context, parts.now())
         token, entry = await parts.tokens.create(decided.entry)
+        parts.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(decided.warnings)
 

@@ -30,6 +30,7 @@ from strongroom_node.sdk.path import VERBS, Handler, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse, Response
 from strongroom_node.tokens.record import LAST_USE
+from strongroom_storage.errors import NotActive
 
 _READ_OPERATIONS = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
 _HELP, _HEAD, _UPDATE, _ACTIVE = (
@@ -92,12 +93,15 @@ class Pipeline:
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._finish(request, route, response)
         except BaseException as error:  # includes cancellation: earlier effects may persist
+            if not isinstance(error, NotActive):  # the active node counts a request that is forwarded
+                parts.usage.count(request)
             if parts.audit.must_audit_response(request):
                 await parts.audit.audit_response(request, None, error)
             raise
         finally:
             if request.auth is not None and request.auth.num_uses == LAST_USE:
                 await parts.tokens.revoke_after_last_use(request.auth)
+        parts.usage.count(request)
         if parts.audit.must_audit_response(request):
             await parts.audit.audit_response(request, response, None)
         return response

@@ -10,10 +10,11 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
+from strongroom_node.core import usage_service
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.core.cluster.interface import PeerHandlers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.gateway import KIND, TERM_FIELD
+from strongroom_node.ha.gateway import KIND, TERM_FIELD, Gateway
 from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -57,15 +58,8 @@ class PeerRequests:
         peers, gateway = core.cluster.peers, core.cluster.gateway
         if peers is None or gateway is None:
             raise ForwardRejected("this node has no cluster")
-        if forwarded.header.get(KIND) in KINDS_FOR_ALL_MEMBERS:
-            return await peers.handle_peer_message(forwarded)
-        if forwarded.header.get(KIND) in seal_peers.REQUEST_KINDS:
-            keeper = core.keeper
-            return await seal_peers.handle_peer_request(
-                forwarded, keeper.key_store, keeper.staged, gateway.obtain_read_index
-            )
-        if forwarded.header.get(KIND) == audit_find.PEER_REQUEST_KIND:
-            return await audit_find.handle_peer_request(core, forwarded.payload)
+        if (reply := await self._handle_on_any_node(peers, gateway, forwarded)) is not None:
+            return reply
         if not core.is_active:
             raise ForwardRejected("this node is not active")
         index = 0
@@ -84,6 +78,24 @@ class PeerRequests:
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             response = build_exception_response(error)
         return pack_response(response, index)
+
+    async def _handle_on_any_node(
+        self, peers: PeerHandlers, gateway: Gateway, forwarded: ForwardedRequest
+    ) -> ForwardedResponse | None:
+        """Handle a message that a standby serves too. Return None for any other kind."""
+        core, kind = self._core, forwarded.header.get(KIND)
+        if kind in KINDS_FOR_ALL_MEMBERS:
+            return await peers.handle_peer_message(forwarded)
+        if kind in seal_peers.REQUEST_KINDS:
+            keeper = core.keeper
+            return await seal_peers.handle_peer_request(
+                forwarded, keeper.key_store, keeper.staged, gateway.obtain_read_index
+            )
+        if kind == audit_find.PEER_REQUEST_KIND:
+            return await audit_find.handle_peer_request(core, forwarded.payload)
+        if kind == usage_service.FLUSH_KIND:
+            return await core.usage.handle_flush_request()
+        return None
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:
@@ -104,6 +116,9 @@ class PeerRequests:
                 return EncodedResponse(204)
             case "audit":
                 await self._core.auditing.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
+                return EncodedResponse(204)
+            case usage_service.COUNTERS_KIND:
+                await self._core.usage.handle_peer_counters(forwarded.payload)
                 return EncodedResponse(204)
             case "drill" if self._core.drills is not None:
                 await self._core.drills.receive_outcome(forwarded.payload)

@@ -120,6 +120,8 @@ class Path:
     listing: Listing | None = None
     side_effects: bool = False
     in_namespaces: bool = False
+    opaque: bool = False
+    """Whether the URL captures are server-generated or private to a token. Usage counters do not record them."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

@@ -196,6 +196,8 @@ class ServerNode:
         await asyncio.gather(*draining)
         self.listeners.clear()
         await self._background.stop()
+        if not self.core.parts.barrier.is_sealed:
+            await self.core.usage.flush_with_timeout()
         await self.core.stop()
         self._runtime.stop()
 

@@ -157,4 +157,5 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         joins_as_non_voter=raft is not None and raft.retry_join_as_non_voter,
         snapshot_dirs=config.snapshot_dirs,
         folder=get_storage_directory(config),
+        tracks_usage=not config.disable_usage_tracking,
     )

@@ -5,20 +5,18 @@ record cache, from which it would evict the tokens in use.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.components import Components
-from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
-from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals, derive_owner, describe_origin
+from strongroom_node.expiration.owner_scan import read_owned_lease
+from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_node.tokens.record import decode_entry
-from strongroom_storage.view import StorageView
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -53,7 +51,7 @@ async def _scan_leases(engine: "SystemEngine", after: str, visit: Callable[[Owne
         async with engine.scans.run_slice(IDLE_FACTOR):
             lease_ids, mount_paths = leases.walk("", after, SLICE_LEASES), parts.mounts.all()
             for lease_id in lease_ids:
-                lease = _read_lease(leases, parts.tokens.view, lease_id, mount_paths)
+                lease = read_owned_lease(leases, parts.tokens.view, lease_id, mount_paths)
                 if lease is not None and not visit(lease):
                     return after
                 after = lease_id
@@ -61,28 +59,6 @@ async def _scan_leases(engine: "SystemEngine", after: str, visit: Callable[[Owne
             return ""
         if parts.now() >= deadline:
             return after
-
-
-def _read_lease(
-    leases: StorageView, tokens: StorageView, lease_id: str, mount_paths: Container[str]
-) -> OwnedLease | None:
-    """Return a lease with its owner. Return None for an intent, a revoked token or a corrupt record."""
-    try:
-        lease = decode_lease(leases.get(lease_id) or b"")
-        packed = tokens.get("id/" + lease.token) if lease.token else None
-        entry = None if packed is None else decode_entry(packed)
-    except DECODE_ERRORS:
-        return None
-    origin = lease.batch_origin or (entry and describe_origin(entry))
-    owner = derive_owner(origin, mount_paths) if origin else Owner()
-    if not lease.is_token:
-        is_intent = lease.making is not None
-        return (
-            None if is_intent else OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time)
-        )
-    if entry is None or entry.revoked:
-        return None
-    return OwnedLease(lease_id, lease.path, owner, True, entry.creation_time, entry.expire_time)
 
 
 async def list_owners(engine: "SystemEngine", request: Request) -> Response:

@@ -165,6 +165,7 @@ PATHS = (
     ),
     Path(
         "remount/status/{migration_id}",
+        opaque=True,
         fields={"migration_id": Text("Migration ID that the remount returned.")},
         read=read_remount_status,
         where=Where.ACTIVE,

@@ -64,7 +64,10 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     leases, registry = request.get("leases") or {}, engine.core.parts.watchers
     previous = validate_indexes(request.get("paths") or {}, leases)
     caller = _Caller(request.token, request.remote_address)
-    check = partial(_compute_watch_result, engine.parts, registry.indexes, caller, previous, frozenset(leases))
+    uncounted = [name for name in previous if name not in leases]
+    check = partial(
+        _compute_watch_result, engine.parts, registry.indexes, caller, previous, frozenset(leases), uncounted
+    )
     encode = partial(_encode_response, request.id)
     pending = Watch(registry, request.token, seconds, check, encode, size=sum(map(len, previous)))
     return Response(stream=Stream(pending, JSON))
@@ -75,9 +78,17 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 
 
 def _compute_watch_result(
-    parts: Components, cache: IndexCache, caller: _Caller, previous: Indexes, leases: frozenset[str]
+    parts: Components,
+    cache: IndexCache,
+    caller: _Caller,
+    previous: Indexes,
+    leases: frozenset[str],
+    uncounted: list[str],
 ) -> Result | None:
-    """Compute the result from the current state and the token's current permissions."""
+    """Compute the result from the current state and the token's current permissions.
+
+    The first call counts the watched KV secrets in `uncounted` as used, and empties the list.
+    """
     entry = parts.tokens.lookup(caller.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
     if entry is None or not is_valid or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
@@ -95,6 +106,10 @@ def _compute_watch_result(
         else:
             current[name], key_count = _get_path_index(parts, cache, acl, name, has_budget=keys_left > 0)
             keys_left -= key_count
+    while uncounted:
+        path = uncounted.pop()
+        if isinstance(current[path], int) and parts.usage.identify(path) is not None:
+            parts.usage.requests.count_watch(entry, path)
     return compare_indexes(previous, current)
 
 

@@ -151,4 +151,5 @@ class WorkerHandlers:
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:
                 self._core.parts.metrics.request(seconds, mount, operation, is_login)
+        await self._core.usage.accept_worker_counters(report.usage)
         return _DONE

@@ -101,6 +101,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
 
     handled: list[tuple[str, str, bool, list[float]]]
     in_flight: dict[str, dict[str, Any]]
+    usage: list[tuple[str, bytes]] = []
+    """Encoded usage counters, with their namespace IDs."""
 
 
 def serialize_core_config(config: CoreConfig) -> CoreConfig:

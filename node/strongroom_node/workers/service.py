@@ -168,10 +168,10 @@ class WorkerService:
 
     async def _send_report(self) -> None:
         in_flight = {} if self._inner is None else self._inner.traffic.list_in_flight()
+        report = self._tally.report(in_flight)
+        report.usage = [] if self._inner is None else self._inner.parts.usage.process.export()
         try:
-            await self._sender.forward(
-                "", "", REPORT, msgpack.encode(self._tally.report(in_flight)), REQUEST_TIMEOUT_SECONDS
-            )
+            await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
             _log.debug("no report", error=type(error).__name__)
 

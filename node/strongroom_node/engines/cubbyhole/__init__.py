@@ -87,9 +87,16 @@ PATHS: Final = (
         delete=delete,
         exists=secret_exists,
         arbitrary=True,
+        opaque=True,
         help="Read, write or delete in the token's own storage.",
     ),
-    Path("{path*}", fields={**_PATH_PATTERN, **PAGE_FIELDS}, list=list_names, help="List the token's own storage."),
+    Path(
+        "{path*}",
+        fields={**_PATH_PATTERN, **PAGE_FIELDS},
+        list=list_names,
+        opaque=True,
+        help="List the token's own storage.",
+    ),
 )
 
 ENGINE = EngineType(

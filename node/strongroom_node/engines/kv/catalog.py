@@ -6,10 +6,14 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, is_versioned
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.mount import Mount
+from strongroom_storage.errors import InputRefused
 from strongroom_storage.view import StorageView
 
 VERSIONED_PREFIXES: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys")
 """The first path segments under which KV v2 serves a secret."""
+
+NAME_FOLDERS: Final = (METADATA, UNVERSIONED)
+"""The storage folders that have one key for each secret."""
 
 
 def is_kv_mount(mount: Mount) -> bool:
@@ -32,6 +36,14 @@ def list_secret_names(view: StorageView, folder: str, after: str, limit: int) ->
     if unversioned := view.walk(UNVERSIONED + folder, relative, limit):
         names = sorted({*names, *unversioned})[:limit]
     return [folder + name for name in names] if folder else names
+
+
+def has_secret(view: StorageView, name: str) -> bool:
+    """Return whether a secret exists. Nothing is decrypted."""
+    try:
+        return any(view.index_of(folder + name) for folder in NAME_FOLDERS)
+    except InputRefused:  # no record can have this name
+        return False
 
 
 def read_secret_metadata(view: StorageView, name: str) -> SecretMetadata | None:

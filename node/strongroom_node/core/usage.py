@@ -1,0 +1,117 @@
+"""The usage data of one namespace: its request counter, and its stored counters, last reads and censuses."""
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from typing import Final
+
+from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.engines.kv.catalog import NAME_FOLDERS, has_secret, is_kv_mount, is_versioned_mount
+from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_keys, iter_key_pages
+from strongroom_node.expiration.owner_scan import read_owned_lease
+from strongroom_node.expiration.owners import OwnedLease
+from strongroom_node.usage.census import INTERVAL_SECONDS, CensusStore, Group, classify_lease
+from strongroom_node.usage.counting import ProcessCounters, RequestCounter
+from strongroom_node.usage.last_reads import LastReads, SecretID
+from strongroom_node.usage.rollup import DAY
+from strongroom_node.usage.store import CounterStore
+from strongroom_storage.view import StorageView
+
+PREFIX: Final = "counters/"
+
+ERASE_BATCH_KEYS: Final = 1000
+
+_DATA_FOLDERS: Final = ("requests/", "reads/", "census/")
+_ERASED_KEY: Final = "erased"
+
+
+class NamespaceUsage:
+    """Counts a namespace's requests with `count`, and holds its stores. All of them are below its own prefix."""
+
+    def __init__(
+        self,
+        process: ProcessCounters,
+        namespace_id: str,
+        open_view: Callable[[str], StorageView],
+        mounts: MountTable,
+        now: Callable[[], float],
+    ) -> None:
+        """Read nothing yet. `open_view` returns the namespace's storage below a prefix."""
+        self.process = process
+        self.requests = RequestCounter(process, namespace_id, mounts.all)
+        self.count = self.requests.count
+        self.counters = CounterStore(open_view(PREFIX + "requests/"), now)
+        self.last_reads = LastReads(open_view(PREFIX + "reads/"), self, now)
+        self.censuses = CensusStore(open_view(PREFIX + "census/"))
+        self._view = open_view(PREFIX)
+        self._open_view = open_view
+        self._mounts = mounts
+        self._now = now
+
+    # --- KV secrets, for `LastReads`
+
+    def identify(self, path: str) -> SecretID | None:
+        """Return the KV secret whose value an API path serves, whether or not it exists."""
+        mounts, end = self._mounts.all(), 0
+        while end := path.find("/", end) + 1:
+            if (mount := mounts.get(path[:end])) is not None:
+                prefix = "data/" if is_versioned_mount(mount) else ""
+                is_secret = is_kv_mount(mount) and path.startswith(prefix, end)
+                return SecretID(mount.accessor, path[end + len(prefix) :]) if is_secret else None
+        return None
+
+    def exists(self, secret: SecretID) -> bool:
+        """Return whether a KV secret exists."""
+        mount = self._mounts.get_by_accessor(secret.mount_accessor)
+        return mount is not None and has_secret(self._open_view(mount.storage_prefix), secret.name)
+
+    # --- scans
+
+    async def iter_leases(self, delay_factor: float) -> AsyncIterator[OwnedLease]:
+        """Yield every token and leased secret with its owner, idling `delay_factor` times as long as the scan works."""
+        leases, tokens = self._open_view("lease/id/"), self._open_view("token/")
+        async for lease_ids in iter_key_pages(leases, "", delay_factor):
+            for lease_id in lease_ids:
+                if (lease := read_owned_lease(leases, tokens, lease_id, self._mounts.all())) is not None:
+                    yield lease
+
+    async def count_records(self, delay_factor: float) -> Counter[Group]:
+        """Count the entities, and the secrets of each KV mount."""
+        sizes = Counter(
+            {Group("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
+        )
+        for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
+            for folder in NAME_FOLDERS:
+                view = self._open_view(mount.storage_prefix)
+                sizes[Group("secrets", mount.path)] += await count_keys(view, folder, delay_factor)
+        return +sizes
+
+    # --- upkeep on the active node
+
+    async def maintain(self) -> None:
+        """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
+        await self.counters.compact(self.last_reads.record)
+        now, latest = int(self._now()), max(self.censuses.list_times(), default=0)
+        if now < latest + INTERVAL_SECONDS:
+            return
+        sizes = await self.count_records(BACKGROUND_DELAY_FACTOR)
+        async for lease in self.iter_leases(BACKGROUND_DELAY_FACTOR):
+            sizes[classify_lease(lease)] += 1
+        await self.censuses.store(now, sizes)
+        if latest // DAY != now // DAY:
+            await self.last_reads.prune()
+
+    async def erase(self) -> None:
+        """Delete all stored usage data of the namespace, and record when."""
+        with self._view.transaction() as tx:
+            tx.put(_ERASED_KEY, b"%d" % self._now())
+        await tx.commit()
+        for folder in _DATA_FOLDERS:
+            deleted = ERASE_BATCH_KEYS
+            while deleted == ERASE_BATCH_KEYS:
+                with self._view.transaction() as tx:
+                    deleted = tx.delete_tree(folder, ERASE_BATCH_KEYS)
+                await tx.commit()
+
+    def get_erase_time(self) -> int:
+        """Return when the usage data was last erased, or 0."""
+        return int(self._view.get(_ERASED_KEY) or 0)

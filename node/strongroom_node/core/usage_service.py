@@ -1,0 +1,219 @@
+"""Move a node's usage counters to the active node, which stores them in their namespaces.
+
+Nothing here runs unless a request was counted, so an idle cluster writes nothing and an idle namespace stays closed.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, suppress
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.usage import NamespaceUsage
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.usage.counting import COUNTERS_MAX, Coverage
+from strongroom_node.usage.totals import (
+    CHUNK_COUNTERS_MAX,
+    ChunkInvalid,
+    Counter,
+    CounterTable,
+    decode_chunk,
+    encode_chunk,
+)
+from strongroom_storage.errors import CommitUnknown, StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+FLUSH_INTERVAL_SECONDS: Final = 60.0
+
+FLUSH_TIMEOUT_SECONDS: Final = 2.0
+"""How long a query or a shutdown waits for a flush. A full table takes a tenth of this."""
+
+COUNTERS_KIND: Final = "usage"
+"""A message to the active node: a namespace ID and an encoded chunk of its counters."""
+
+FLUSH_KIND: Final = "usage-flush"
+"""A request to another node to flush now. Its response has the same kind if it did."""
+
+COUNTING_FORMAT: Final = 3
+"""Every node that reads this format counts its requests."""
+
+_BEGAN_KEY: Final = "usage-began"
+
+OpenUsage = Callable[[str], AbstractContextManager[NamespaceUsage | None]]
+"""Keeps a namespace open, by its ID. Yields None if the namespace is deleted or being deleted."""
+
+_log = structlog.get_logger("core")
+
+
+class UsageService:
+    """Flushes the counters of the core process and its workers."""
+
+    def __init__(self, core: "Core", open_usage: OpenUsage) -> None:
+        """Set up the service without starting anything."""
+        self._core, self._open_usage = core, open_usage
+        self._process = process = core.parts.usage.process
+        self._view = core.store.barrier.view("core/")
+        self._pending: dict[str, CounterTable] = {}
+        self._pending_size = 0
+        self._flush_lock = asyncio.Lock()
+        self._is_filling = asyncio.Event()
+        self._written_namespaces: dict[str, None] = {}
+        self._has_written = asyncio.Event()
+        process.on_filling, process.flush_cluster = self._is_filling.set, self.flush_cluster
+
+    # --- on every node
+
+    async def run_flushes(self) -> None:
+        """Flush once a minute, and earlier if the table fills, until canceled."""
+        while self._process.is_enabled:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FLUSH_INTERVAL_SECONDS):
+                    await self._is_filling.wait()
+            if not await self.flush():
+                await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # a full table must not retry at once
+            self._is_filling.clear()
+
+    async def flush(self) -> bool:
+        """Deliver all counters, and return whether that succeeded. Those that were rejected wait for the next flush."""
+        async with self._flush_lock:
+            drained = self._process.drain()
+            while batch := list(islice(drained, CHUNK_COUNTERS_MAX)):
+                for namespace_id, counter in batch:
+                    self._add_pending(namespace_id, (counter,))
+                await asyncio.sleep(0)
+            try:
+                for namespace_id in list(self._pending):
+                    await self._deliver_namespace(namespace_id)
+            except (RequestError, StorageError) as error:
+                _log.debug("usage counters were not stored", error=type(error).__name__)
+                return False
+            return True
+
+    async def flush_with_timeout(self) -> bool:
+        """Flush for a caller that cannot wait long, and return whether that succeeded."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FLUSH_TIMEOUT_SECONDS):
+                return await self.flush()
+        return False
+
+    async def accept_worker_counters(self, chunks: list[tuple[str, bytes]]) -> None:
+        """Add the result of a worker's `ProcessCounters.export` to the next flush."""
+        for namespace_id, chunk in chunks:
+            self._add_pending(namespace_id, decode_chunk(chunk))
+            await asyncio.sleep(0)
+        if self._pending_size >= COUNTERS_MAX // 2:
+            self._is_filling.set()
+
+    async def handle_flush_request(self) -> ForwardedResponse:
+        """Flush for the active node, which is about to query the counters."""
+        is_flushed = self._process.is_enabled and await self.flush_with_timeout()
+        return ForwardedResponse({KIND: FLUSH_KIND} if is_flushed else {}, b"")
+
+    def _add_pending(self, namespace_id: str, counters: Iterable[Counter]) -> None:
+        table = self._pending.get(namespace_id)
+        if table is None:
+            table = self._pending[namespace_id] = CounterTable(0)
+        size = len(table.totals)
+        table.size_max = size + max(0, COUNTERS_MAX * 2 - self._pending_size)  # all namespaces share one limit
+        table.add(counters)
+        self._pending_size += len(table.totals) - size
+
+    async def _deliver_namespace(self, namespace_id: str) -> None:
+        """Deliver one chunk after the other. A chunk whose outcome is unknown is dropped, never counted twice."""
+        table = self._pending.pop(namespace_id)
+        self._pending_size -= len(table.totals)
+        chunks = table.iter_chunks()
+        try:
+            for chunk in chunks:
+                try:
+                    await self._deliver_chunk(namespace_id, chunk)
+                except (RequestError, StorageError) as error:
+                    if not isinstance(error, CommitUnknown):
+                        self._add_pending(namespace_id, chunk)
+                    raise
+        finally:
+            for chunk in chunks:
+                self._add_pending(namespace_id, chunk)
+
+    async def _deliver_chunk(self, namespace_id: str, chunk: list[Counter]) -> None:
+        gateway = self._core.cluster.gateway
+        if gateway is None or self._core.is_active:
+            await self._store_chunk(namespace_id, chunk)
+            return
+        payload = msgspec.msgpack.encode((namespace_id, encode_chunk(chunk)))
+        response = await gateway.send({KIND: COUNTERS_KIND}, payload)
+        if response.status == 400:  # the active node is of an older version, or does not track usage
+            raise BadRequest("the active node does not accept usage counters")
+        if response.status != 204:
+            raise CommitUnknown("the active node did not confirm the usage counters")
+
+    # --- on the active node
+
+    async def handle_peer_counters(self, payload: bytes) -> None:
+        """Store the counters that another node sent. Raises BadRequest or StorageError."""
+        if not self._process.is_enabled:
+            raise BadRequest("usage tracking is disabled")
+        try:
+            namespace_id, chunk = msgspec.msgpack.decode(payload, type=tuple[str, bytes])
+            counters = decode_chunk(chunk)
+        except (msgspec.DecodeError, ChunkInvalid) as error:
+            raise BadRequest("malformed usage counters") from error
+        await self._store_chunk(namespace_id, counters)
+
+    async def _store_chunk(self, namespace_id: str, chunk: list[Counter]) -> None:
+        if self._view.get(_BEGAN_KEY) is None and self._view.all_read(COUNTING_FORMAT):
+            with self._view.transaction() as tx:
+                tx.put(_BEGAN_KEY, b"%d" % self._core.now())
+            await tx.commit()
+        with self._open_usage(namespace_id) as usage:
+            if usage is not None:
+                await usage.counters.append(chunk)
+                self._written_namespaces[namespace_id] = None
+                self._has_written.set()
+
+    async def flush_cluster(self) -> Coverage:
+        """Have every node flush, so that a query sees the latest requests. Return what the counters cover."""
+        peers = self._core.cluster.list_peers()
+        results = await asyncio.gather(self.flush_with_timeout(), *map(_request_flush, peers.values()))
+        return Coverage(int(self._view.get(_BEGAN_KEY) or 0), results.count(False))
+
+    async def run_maintenance(self) -> None:
+        """Maintain the namespaces that received counters, until canceled."""
+        if not self._process.is_enabled:
+            with self._view.transaction() as tx:
+                if tx.get(_BEGAN_KEY) is not None:  # after this gap, no secret may be reported as unread since then
+                    tx.delete(_BEGAN_KEY)
+            await tx.commit()
+            return
+        while True:
+            await self._has_written.wait()
+            await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # once for the flushes of all nodes
+            await self.maintain_namespaces()
+
+    async def maintain_namespaces(self) -> None:
+        """Maintain each namespace that has received counters since the last call."""
+        self._has_written.clear()
+        namespace_ids, self._written_namespaces = self._written_namespaces, {}
+        for namespace_id in namespace_ids:
+            try:
+                with self._open_usage(namespace_id) as usage:
+                    if usage is not None:
+                        await usage.maintain()
+            except (RequestError, StorageError, ChunkInvalid) as error:
+                _log.warning("usage counters were not merged", namespace=namespace_id, error=type(error).__name__)
+
+
+async def _request_flush(peer: Peer) -> bool:
+    try:
+        response = await peer.send({KIND: FLUSH_KIND}, b"", FLUSH_TIMEOUT_SECONDS + 1)
+    except (ForwardRejected, ForwardOutcomeUnknown):
+        return False
+    return response.header.get(KIND) == FLUSH_KIND

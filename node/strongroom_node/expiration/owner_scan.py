@@ -1,0 +1,30 @@
+"""Read a lease with its owner. Scans bypass the record cache, from which they would evict the tokens in use."""
+
+from collections.abc import Container
+
+from strongroom_node.expiration.lease import DECODE_ERRORS, decode_lease
+from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, describe_origin
+from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.view import StorageView
+
+
+def read_owned_lease(
+    leases: StorageView, tokens: StorageView, lease_id: str, mount_paths: Container[str]
+) -> OwnedLease | None:
+    """Return a lease with its owner. Return None for an intent, a revoked token or a corrupt record."""
+    try:
+        lease = decode_lease(leases.get(lease_id) or b"")
+        packed = tokens.get("id/" + lease.token) if lease.token else None
+        entry = None if packed is None else decode_entry(packed)
+    except DECODE_ERRORS:
+        return None
+    origin = lease.batch_origin or (entry and describe_origin(entry))
+    owner = derive_owner(origin, mount_paths) if origin else Owner()
+    if not lease.is_token:
+        is_intent = lease.making is not None
+        return (
+            None if is_intent else OwnedLease(lease_id, lease.path, owner, False, lease.issue_time, lease.expire_time)
+        )
+    if entry is None or entry.revoked:
+        return None
+    return OwnedLease(lease_id, lease.path, owner, True, entry.creation_time, entry.expire_time)

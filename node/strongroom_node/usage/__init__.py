@@ -1,0 +1,1 @@
+"""Usage counters: which caller sent how many requests to which path."""

@@ -1,0 +1,67 @@
+"""Periodic counts of what a namespace holds, from which `usage growth` computes changes."""
+
+from collections import Counter
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.expiration.owners import OwnedLease
+from strongroom_node.usage.rollup import HOUR, RETENTION_SECONDS
+from strongroom_storage.view import StorageView
+
+INTERVAL_SECONDS: Final = 6 * HOUR
+"""A census scans every lease, which takes minutes for a million of them at a tenth of a core."""
+
+GROUPS_MAX: Final = 1000
+"""Groups in a stored census; the largest ones. With the longest paths, they fit into one record."""
+
+
+class Group(NamedTuple):
+    """The `tokens` of an auth mount, the `leases` of a path, the `secrets` of a KV mount, or all `entities`."""
+
+    kind: str
+    path: str
+
+
+def classify_lease(lease: OwnedLease) -> Group:
+    """Return a lease's group. Tokens are grouped by auth mount, because a login path may contain a username."""
+    return Group("tokens", lease.owner.auth_mount) if lease.is_token else Group("leases", lease.path)
+
+
+class Census(msgspec.Struct, frozen=True):
+    """The size of each group at a time in Unix seconds."""
+
+    time: int
+    sizes: list[tuple[Group, int]]
+
+
+class CensusStore:
+    """The censuses of the retention period, by time."""
+
+    def __init__(self, view: StorageView) -> None:
+        """Read nothing yet."""
+        self._view = view
+
+    def list_times(self) -> list[int]:
+        """Return the times of the stored censuses, oldest first."""
+        return [int(key) for key in self._view.walk()]
+
+    def find(self, time: float) -> Census | None:
+        """Return the latest census at or before a time, or else the oldest one."""
+        times = self.list_times()
+        chosen = max((taken for taken in times if taken <= time), default=min(times, default=0))
+        record = self._view.get(_build_key(chosen))
+        return None if record is None else msgspec.msgpack.decode(record, type=Census)
+
+    async def store(self, time: int, sizes: Counter[Group]) -> None:
+        """Store a census, and delete the expired ones."""
+        with self._view.transaction() as tx:
+            for taken in self.list_times():
+                if taken < time - RETENTION_SECONDS - INTERVAL_SECONDS:
+                    tx.delete(_build_key(taken))
+            tx.put(_build_key(time), msgspec.msgpack.encode(Census(time, sizes.most_common(GROUPS_MAX))))
+        await tx.commit()
+
+
+def _build_key(time: int) -> str:
+    return f"{time:012d}"

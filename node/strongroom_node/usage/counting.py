@@ -1,0 +1,178 @@
+"""Count the requests of one process in memory. No I/O.
+
+`RequestCounter.count` runs for every request. For a token and path that it has seen since the last flush, it does two
+dictionary lookups and reads no clock.
+"""
+
+from collections.abc import Awaitable, Callable, Container, Iterator
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.expiration.owners import derive_owner, describe_origin
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.usage.totals import (
+    ANONYMOUS,
+    CHUNK_COUNTERS_MAX,
+    LOGIN,
+    WATCH,
+    Caller,
+    Counter,
+    CounterKey,
+    PathKind,
+    Total,
+    encode_chunk,
+    truncate_path,
+)
+from strongroom_storage.errors import StorageError
+
+COUNTERS_MAX: Final = 20_000
+"""Counters of one process between two flushes, in all namespaces: about 5 MB, or 20 MB with the longest paths."""
+
+PATH_CHARACTERS_MAX: Final = 700
+"""A storage key has at most 500 bytes, which leaves 200 for the mount path. A longer path names nothing."""
+
+CALLER_BYTES_MAX: Final = 4096
+"""Room for over a hundred policy names. It keeps a chunk of different callers within its size limit."""
+
+TOKENS_MAX: Final = 4096
+"""Tokens whose caller is cached."""
+
+_Counts = dict[tuple[str, str, bool | None, PathKind], int]
+"""Numbers of requests by path, operation, policy decision and the kind of path."""
+
+_EXACT: Final = PathKind.EXACT
+
+
+class Coverage(NamedTuple):
+    """Since when all nodes count (Unix seconds; 0 if they do not yet), and how many nodes failed to flush just now."""
+
+    began: int
+    missing_nodes: int
+
+
+class ProcessCounters:
+    """The counts of all namespaces since the last flush. `on_filling` is called when half of the limit is reached."""
+
+    def __init__(self, now: Callable[[], float], *, is_enabled: bool) -> None:
+        """Start empty."""
+        self.is_enabled = is_enabled
+        self.on_filling: Callable[[], None] = lambda: None
+        self.flush_cluster: Callable[[], Awaitable[Coverage]] | None = None
+        """Stores the counters of all nodes; None in a worker."""
+        self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
+        """Keyed by the identity of the cached entry, which is retained so that its `id` is not reused."""
+        self._now = now
+        self._by_caller: dict[tuple[str, Caller], _Counts] = {}
+        self._size = 0
+        self._first = 0
+
+    def get_counts(self, namespace_id: str, caller: Caller) -> _Counts:
+        """Return a caller's counts. In a full table, new callers share those of the anonymous caller."""
+        if self._size >= COUNTERS_MAX and (namespace_id, caller) not in self._by_caller:
+            caller = ANONYMOUS
+        return self._by_caller.setdefault((namespace_id, caller), {})
+
+    def increment(self, counts: _Counts, key: tuple[str, str, bool | None, PathKind]) -> None:
+        """Count a request whose key may be new."""
+        if key not in counts and (self._size >= COUNTERS_MAX or len(key[0]) > PATH_CHARACTERS_MAX):
+            kind = PathKind.OVERFLOW if self._size >= COUNTERS_MAX else PathKind.PREFIX
+            key = (truncate_path(key[0]), key[1], key[2], kind)
+        if key in counts:
+            counts[key] += 1
+            return
+        counts[key] = 1
+        self._size += 1
+        if self._size == 1:
+            self._first = int(self._now())
+        elif self._size == COUNTERS_MAX // 2:
+            self.on_filling()
+
+    def drain(self) -> Iterator[tuple[str, Counter]]:
+        """Reset the counts at once, and return them with their namespace IDs. All get the times of the interval."""
+        by_caller, first, last = self._by_caller, self._first, int(self._now())
+        self._by_caller, self._size = {}, 0
+        self.by_token.clear()
+        return (
+            (namespace_id, (CounterKey(caller, str(operation), path, kind, bool(allowed)), Total(count, first, last)))
+            for (namespace_id, caller), counts in by_caller.items()
+            for (path, operation, allowed, kind), count in counts.items()
+        )
+
+    def export(self) -> list[tuple[str, bytes]]:
+        """Drain the counts into encoded chunks with their namespace IDs, for a worker's report."""
+        by_namespace: dict[str, list[Counter]] = {}
+        for namespace_id, counter in self.drain():
+            by_namespace.setdefault(namespace_id, []).append(counter)
+        return [
+            (namespace_id, encode_chunk(counters[start : start + CHUNK_COUNTERS_MAX]))
+            for namespace_id, counters in by_namespace.items()
+            for start in range(0, len(counters), CHUNK_COUNTERS_MAX)
+        ]
+
+
+class RequestCounter:
+    """Counts the requests of one namespace. `list_mounts` returns the paths of its mounts."""
+
+    def __init__(self, process: ProcessCounters, namespace_id: str, list_mounts: Callable[[], Container[str]]) -> None:
+        """Set up the counter, which holds no counts itself and can be discarded at any time."""
+        self._process = process
+        self._by_token = process.by_token
+        self._namespace_id = namespace_id
+        self._list_mounts = list_mounts
+
+    def count(self, request: Request) -> None:
+        """Count a request that this process has handled, whatever its result."""
+        cached = self._by_token.get(id(request.auth))
+        if cached is not None and cached[1] == self._namespace_id:
+            counts, key = cached[0], (request.path, request.operation, request.is_allowed, _EXACT)
+            count = counts.get(key)
+            if count is not None:
+                counts[key] = count + 1
+                return
+        if self._process.is_enabled:
+            self._count_uncached(request)
+
+    def count_login(self, entry: TokenEntry) -> None:
+        """Count a token that a login has issued."""
+        if self._process.is_enabled:
+            caller = self._derive_caller(entry)
+            counts = self._process.get_counts(self._namespace_id, caller)
+            self._process.increment(counts, (caller.auth_mount, LOGIN, True, PathKind.PREFIX))
+
+    def count_watch(self, entry: TokenEntry, path: str) -> None:
+        """Count a permitted watch of a KV path."""
+        if self._process.is_enabled:
+            self._process.increment(self._get_token_counts(entry), (path, WATCH, True, _EXACT))
+
+    def _count_uncached(self, request: Request) -> None:
+        declaration, entry = request.declaration, request.auth
+        if entry is None or (declaration is not None and declaration.unauthenticated):
+            entry, counts = None, self._process.get_counts(self._namespace_id, ANONYMOUS)
+        else:
+            counts = self._get_token_counts(entry)
+        if entry is not None and declaration is not None and not declaration.opaque:
+            path, kind = request.path, _EXACT
+        else:  # a mistyped path may contain a credential, and anonymous callers must not be able to fill the table
+            path, kind = "" if request.mount is None else request.mount.path, PathKind.PREFIX
+            if declaration is not None:
+                path += declaration.pattern.partition("{")[0]
+        self._process.increment(counts, (path, request.operation, request.is_allowed, kind))
+
+    def _get_token_counts(self, entry: TokenEntry) -> _Counts:
+        cached = self._by_token.get(id(entry))
+        if cached is None or cached[1] != self._namespace_id:
+            if len(self._by_token) >= TOKENS_MAX:
+                self._by_token.clear()
+            counts = self._process.get_counts(self._namespace_id, self._derive_caller(entry))
+            cached = self._by_token[id(entry)] = counts, self._namespace_id, entry
+        return cached[0]
+
+    def _derive_caller(self, entry: TokenEntry) -> Caller:
+        try:
+            mount_paths = self._list_mounts()
+        except StorageError:  # the node was sealed during the request, whose result must not be replaced by this error
+            mount_paths = ()
+        caller = Caller(*derive_owner(describe_origin(entry), mount_paths), entry.policies)
+        return caller if len(msgspec.msgpack.encode(caller)) <= CALLER_BYTES_MAX else ANONYMOUS

@@ -1,0 +1,101 @@
+"""The day on which each KV secret was last read. Unlike the counters, it is retained as long as the secret exists."""
+
+import hashlib
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple, Protocol
+
+import msgspec
+
+from strongroom_node.expiration.key_scan import iter_key_pages
+from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
+from strongroom_node.usage.totals import WATCH, Counter, PathKind
+from strongroom_storage.view import StorageView
+
+TRANSACTION_RECORDS_MAX: Final = 128
+"""Records checked and written without yielding: about 3 ms."""
+
+_READS: Final = frozenset({"read", WATCH})
+
+
+class SecretID(NamedTuple):
+    """A KV secret, identified so that it survives a move of its mount."""
+
+    mount_accessor: str
+    name: str
+
+
+class SecretLookup(Protocol):
+    """The KV secrets of a namespace."""
+
+    def identify(self, path: str) -> SecretID | None:
+        """Return the secret whose value an API path serves, whether or not it exists."""
+        ...
+
+    def exists(self, secret: SecretID) -> bool:
+        """Return whether a secret exists."""
+        ...
+
+
+class _LastRead(msgspec.Struct, array_like=True):
+    secret: SecretID
+    time: int
+
+
+_decode: Final = msgspec.msgpack.Decoder(_LastRead).decode
+
+OVERFLOW: Final = SecretID("", "")
+"""Stands for the reads whose paths were dropped because a limit was reached."""
+
+
+class LastReads:
+    """One record for each secret that has been read. It is written at most once a day."""
+
+    def __init__(self, view: StorageView, secrets: SecretLookup, now: Callable[[], float]) -> None:
+        """Read nothing yet."""
+        self._view = view
+        self._secrets = secrets
+        self._now = now
+
+    def get(self, secret: SecretID) -> int:
+        """Return a time on the UTC day of the last stored read, or 0."""
+        record = self._view.get(_build_key(secret))
+        return 0 if record is None else _decode(record).time
+
+    def iter_reads(self, counters: list[Counter]) -> Iterator[tuple[SecretID, int]]:
+        """Yield the secret and the time of each counter of permitted reads."""
+        for key, total in counters:
+            if key.is_allowed and key.operation in _READS:
+                if key.kind is PathKind.OVERFLOW:
+                    yield OVERFLOW, total.last
+                elif key.kind is PathKind.EXACT and (secret := self._secrets.identify(key.path)) is not None:
+                    yield secret, total.last
+
+    async def record(self, counters: list[Counter]) -> None:
+        """Store the reads among these counters. Missing secrets are skipped, or callers could fill the store."""
+        reads = sorted(self.iter_reads(counters), key=lambda read: read[1])
+        for start in range(0, len(reads), TRANSACTION_RECORDS_MAX):
+            with self._view.transaction() as tx:
+                for secret, time in reads[start : start + TRANSACTION_RECORDS_MAX]:
+                    if time // DAY > self.get(secret) // DAY and (secret == OVERFLOW or self._secrets.exists(secret)):
+                        tx.put(_build_key(secret), msgspec.msgpack.encode(_LastRead(secret, time)))
+            await tx.commit()
+
+    async def prune(self) -> None:
+        """Delete the records of deleted secrets. Recent ones stay, in case the deletion is undone."""
+        cutoff = self._now() - RETENTION_SECONDS
+        async for keys in iter_key_pages(self._view, ""):
+            with self._view.transaction() as tx:
+                for key in keys:
+                    read = None if (record := tx.get(key)) is None else _decode(record)
+                    if (
+                        read
+                        and read.time < cutoff
+                        and read.secret != OVERFLOW
+                        and not self._secrets.exists(read.secret)
+                    ):
+                        tx.delete(key)
+            await tx.commit()
+
+
+def _build_key(secret: SecretID) -> str:
+    return hashlib.sha256(msgspec.msgpack.encode(secret)).hexdigest()[:32]

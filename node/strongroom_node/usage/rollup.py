@@ -1,0 +1,58 @@
+"""Which records of counters to merge, and which have expired. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+MINUTE: Final = 60
+HOUR: Final = 3600
+DAY: Final = 86_400
+
+RETENTION_SECONDS: Final = 30 * DAY
+
+_NEXT_RESOLUTION: Final = {MINUTE: HOUR, HOUR: DAY}
+
+
+class RecordName(NamedTuple):
+    """A record of the counters that were stored in `resolution` seconds from `start`. `id` is never reused."""
+
+    resolution: int
+    start: int
+    id: str
+
+    @property
+    def key(self) -> str:
+        """Return the storage key. Finer resolutions sort first, which `CounterStore.reduce` relies on."""
+        return f"{self.resolution:05d}/{self.start:012d}/{self.id}"
+
+    @property
+    def end(self) -> int:
+        """Return the time after which none of the record's requests was made."""
+        return self.start + self.resolution
+
+
+def parse_record_name(key: str) -> RecordName:
+    """Parse a storage key."""
+    resolution, start, record_id = key.split("/")
+    return RecordName(int(resolution), int(start), record_id)
+
+
+def plan_merges(names: Iterable[RecordName], now: float) -> dict[tuple[int, int], list[RecordName]]:
+    """Group the records that are due for merging by the resolution and start of their target.
+
+    Minutes are merged an hour after their hour has ended, and hours a day after their day. A query for the last hour is
+    thus exact to the minute, and one for the last day to the hour.
+    """
+    merges = defaultdict(list)
+    for name in names:
+        resolution = _NEXT_RESOLUTION.get(name.resolution)
+        if resolution is not None:
+            start = name.start - name.start % resolution
+            if start + 2 * resolution <= now:
+                merges[resolution, start].append(name)
+    return merges
+
+
+def list_expired(names: Iterable[RecordName], now: float) -> list[RecordName]:
+    """Return the merged days that are past the retention period."""
+    return [name for name in names if name.resolution == DAY and name.end <= now - RETENTION_SECONDS]

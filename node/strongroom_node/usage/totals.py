@@ -1,0 +1,150 @@
+"""Counter keys, bounded tables of totals, and their encoding. No I/O.
+
+A key never holds a token, a parameter, a value or an address.
+"""
+
+import zlib
+from collections.abc import Iterable, Iterator
+from enum import IntEnum
+from itertools import islice
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.expiration.owners import Owner
+
+LOGIN: Final = "login"
+"""The pseudo-operation that counts the tokens that logins issued."""
+
+WATCH: Final = "watch"
+"""The pseudo-operation that counts the watches of a KV path. It stands for a read, or for a list of a folder."""
+
+CHUNK_COUNTERS_MAX: Final = 1000
+"""Counters per record or message, which take about 2 ms to encode or to merge."""
+
+CHUNK_BYTES_MAX: Final = 8 << 20
+"""Limit of a decompressed chunk: several times what its counters take with the longest paths."""
+
+OVERFLOW_COUNTERS_MAX: Final = 2000
+"""Overflow counters that a full table still keeps by caller."""
+
+
+class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
+    """The owner of a token (see `Owner`) and the token's own policies. All fields are empty without a valid token."""
+
+    entity_id: str = ""
+    auth_mount: str = ""
+    role: str = ""
+    label: str = ""
+    policies: tuple[str, ...] = ()
+
+    @property
+    def owner(self) -> Owner:
+        """Return the application or user, whatever its policies."""
+        return Owner(self.entity_id, self.auth_mount, self.role, self.label)
+
+
+ANONYMOUS: Final = Caller()
+
+
+class PathKind(IntEnum):
+    """What the path of a counter stands for."""
+
+    EXACT = 0
+    PREFIX = 1
+    """Any path with this prefix: the rest is server-generated, private to a token, or not to be trusted."""
+    OVERFLOW = 2
+    """Any path with this prefix: a limit was reached, and the rest was dropped."""
+
+
+class CounterKey(msgspec.Struct, frozen=True, gc=False):
+    """What is counted, within one namespace. `operation` is an `Operation`, LOGIN or WATCH."""
+
+    caller: Caller
+    operation: str
+    path: str
+    kind: PathKind
+    is_allowed: bool
+
+
+class Total(NamedTuple):
+    """A number of requests, with the times of the first and the last one in Unix seconds."""
+
+    requests: int
+    first: int
+    last: int
+
+    def merge(self, other: "Total") -> "Total":
+        """Return the total of both."""
+        return Total(self.requests + other.requests, min(self.first, other.first), max(self.last, other.last))
+
+
+Counter = tuple[CounterKey, Total]
+
+
+class CounterTable:
+    """Totals by key. Beyond `size_max` keys, requests are counted by mount, so that none is lost."""
+
+    def __init__(self, size_max: int) -> None:
+        """Start empty."""
+        self.totals: dict[CounterKey, Total] = {}
+        self.size_max = size_max
+
+    def add(self, counters: Iterable[Counter]) -> None:
+        """Add counters to the totals."""
+        totals = self.totals
+        for given_key, total in counters:
+            key, current = given_key, totals.get(given_key)
+            if current is None and len(totals) >= self.size_max:
+                key = CounterKey(key.caller, key.operation, truncate_path(key.path), PathKind.OVERFLOW, key.is_allowed)
+                if key not in totals and len(totals) >= self.size_max + OVERFLOW_COUNTERS_MAX:
+                    key = msgspec.structs.replace(key, caller=ANONYMOUS)
+                current = totals.get(key)
+            totals[key] = total if current is None else current.merge(total)
+
+    def iter_chunks(self) -> Iterator[list[Counter]]:
+        """Yield all counters in lists that are small enough to process without yielding."""
+        counters = iter(self.totals.items())
+        while chunk := list(islice(counters, CHUNK_COUNTERS_MAX)):
+            yield chunk
+
+
+def truncate_path(path: str) -> str:
+    """Return a path's first segment, or the first two below `auth/`. For most mounts, this is the mount path."""
+    return path[: path.find("/", len("auth/") if path.startswith("auth/") else 0) + 1]
+
+
+class ChunkInvalid(ValueError):
+    """Encoded counters are malformed."""
+
+
+class _Chunk(msgspec.Struct, array_like=True):
+    """Each row has its caller's position in `callers`, the rest of its key, and its total."""
+
+    callers: list[Caller]
+    rows: list[tuple[int, str, str, PathKind, bool, Total]]
+
+
+_decode_chunk: Final = msgspec.msgpack.Decoder(_Chunk).decode
+
+
+def encode_chunk(counters: Iterable[Counter]) -> bytes:
+    """Encode and compress up to `CHUNK_COUNTERS_MAX` counters."""
+    positions: dict[Caller, int] = {}
+    rows = [
+        (positions.setdefault(key.caller, len(positions)), key.operation, key.path, key.kind, key.is_allowed, total)
+        for key, total in counters
+    ]
+    return zlib.compress(msgspec.msgpack.encode(_Chunk(list(positions), rows)), 1)
+
+
+def decode_chunk(packed: bytes) -> list[Counter]:
+    """Decode the result of `encode_chunk`. Raises ChunkInvalid."""
+    try:
+        chunk = _decode_chunk(zlib.decompressobj().decompress(packed, CHUNK_BYTES_MAX))
+        return [
+            (CounterKey(chunk.callers[position], operation, path, kind, is_allowed), total)
+            for position, operation, path, kind, is_allowed, total in chunk.rows
+        ]
+    except (zlib.error, msgspec.DecodeError, IndexError) as error:
+        raise ChunkInvalid("malformed usage counters") from error

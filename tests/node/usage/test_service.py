@@ -1,0 +1,153 @@
+"""A node counts its requests, stores the counters, and merges and expires them."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+from support.node import running_node
+
+from strongroom_node.usage import counting, store
+from strongroom_node.usage.rollup import DAY, HOUR
+from strongroom_node.usage.totals import ANONYMOUS, PathKind
+from strongroom_storage.errors import CommitUnknown, LogBusy
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        await running.ask("update", "secret/data/db", data={"password": "marked"})
+        yield running
+
+
+async def load_totals(node):
+    await node.core.usage.flush()
+    return (await node.core.parts.usage.counters.load(0, iter)).totals
+
+
+async def count_requests(node):
+    counts = Counter()
+    for key, total in (await load_totals(node)).items():
+        counts[key.operation, key.path + "*" * (key.kind is not PathKind.EXACT), key.is_allowed] += total.requests
+    return counts
+
+
+async def test_requests_are_counted_by_path_operation_and_decision(node):
+    await node.policy("app", 'path "secret/data/db" { capabilities = ["read"] }')
+    token = await node.token("app")
+    for _ in range(3):
+        await node.ask("read", "secret/data/db", token)
+        await node.refusal("delete", "secret/data/db", token)
+    await node.refusal("read", "secret/data/missing")
+    counts = await count_requests(node)
+    assert counts["read", "secret/data/db", True] == counts["delete", "secret/data/db", False] == 3
+    assert counts["read", "secret/data/missing", True] == counts["create", "secret/data/db", True] == 1
+
+
+async def test_counters_hold_no_credential_and_no_private_name(node):
+    await node.ask("update", "sys/auth/up", type="userpass")
+    await node.ask("update", "cubbyhole/marked", value="marked")
+    await node.refusal("update", "auth/up/login/marked", "")
+    await node.refusal("read", "auth/token/lookup/marked")
+    await node.refusal("read", "marked/x")
+    await node.refusal("update", "sys/leases/renew/marked")
+    await node.refusal("read", "secret/data/marked", "marked-token")
+    totals = await load_totals(node)
+    assert "marked" not in repr(totals)
+    assert {key.path for key in totals if key.caller == ANONYMOUS} == {"auth/up/login/", "secret/data/"}
+
+
+async def test_a_full_table_counts_by_mount(node, monkeypatch):
+    monkeypatch.setattr(counting, "COUNTERS_MAX", 4)
+    for number in range(10):
+        await node.refusal("read", f"secret/data/{number}")
+    counts = await count_requests(node)
+    assert counts["read", "secret/*", True] == 7
+    assert counts.total() == 11
+
+
+async def test_a_token_that_is_used_in_two_namespaces_is_counted_in_each(node):
+    parts = node.core.parts
+    entry, tenant = parts.tokens.lookup("root"), counting.RequestCounter(parts.usage.process, "abc123", dict)
+    for counter in (parts.usage.requests, tenant, tenant):
+        counter.count_watch(entry, "kv/x")
+    drained = {
+        namespace: total.requests for namespace, (key, total) in parts.usage.process.drain() if key.path == "kv/x"
+    }
+    assert drained == {"root": 1, "abc123": 2}
+
+
+async def test_an_idle_node_writes_nothing(node):
+    await node.core.usage.flush()
+    await node.core.usage.maintain_namespaces()
+    index = node.core.store.applied_index
+    node.time += 40 * DAY
+    await node.core.usage.flush()
+    await node.core.usage.maintain_namespaces()
+    assert node.core.store.applied_index == index
+
+
+async def test_nothing_is_counted_or_stored_if_tracking_is_disabled():
+    async with running_node(tracks_usage=False) as node:
+        await node.refusal("read", "secret/data/db")
+        index = node.core.store.applied_index
+        assert await load_totals(node) == {}
+        assert node.core.store.applied_index == index
+
+
+@pytest.mark.parametrize(("error", "expected"), [(LogBusy, 1), (CommitUnknown, 0)])
+async def test_only_a_rejected_flush_is_repeated(node, monkeypatch, error, expected):
+    async def fail(_self, _counters):
+        raise error("no")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(store.CounterStore, "append", fail)
+        assert not await node.core.usage.flush()
+    assert (await count_requests(node)).total() == expected
+
+
+@pytest.mark.integration
+async def test_merging_preserves_the_totals_and_old_days_expire(node):
+    usage, view = node.core.parts.usage, node.core.parts.barrier.view("counters/requests/")
+    for _ in range(4 * 10):
+        await node.ask("read", "secret/data/db")
+        await node.core.usage.flush()
+        node.time += 6 * HOUR
+    before = await load_totals(node)
+    _, *during = await asyncio.gather(
+        node.core.usage.maintain_namespaces(), *(load_later(usage, turns) for turns in range(0, 120, 7))
+    )
+    assert all(table.totals == before for table in during)
+    assert len(view.walk()) < 20
+    last_read = node.time - 6 * HOUR
+    node.time += 32 * DAY
+    await node.ask("read", "sys/mounts")
+    await node.core.usage.flush()
+    await node.core.usage.maintain_namespaces()
+    assert len(view.walk()) == 1
+    assert usage.last_reads.get(usage.identify("secret/data/db")) // DAY == last_read // DAY
+
+
+async def load_later(usage, turns):
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    return await usage.counters.load(0, iter)
+
+
+async def test_an_hour_above_its_size_limit_is_counted_by_mount(node, monkeypatch):
+    monkeypatch.setattr(store, "PERIOD_BYTES_MAX", 0)
+    await node.core.usage.flush()
+    node.time += 3 * HOUR
+    await node.core.usage.maintain_namespaces()
+    assert await count_requests(node) == {("create", "secret/*", True): 1}
+
+
+async def test_last_reads_exist_only_for_existing_secrets(node):
+    view = node.core.parts.barrier.view("counters/reads/")
+    await node.ask("read", "secret/data/db")
+    await node.refusal("read", "secret/data/missing")
+    for expected in (1, 0):
+        await node.core.usage.flush()
+        node.time += 31 * DAY
+        await node.core.usage.maintain_namespaces()
+        assert len(view.walk()) == expected
+        await node.ask("delete", "secret/metadata/db")
