@@ -1,12 +1,14 @@
 """Fixtures every test may use."""
 
 import os
+import socket
 from collections.abc import Iterator
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 from support.debian import PROGRAMS, fetch
+from support.fake_azure import FakeAzure, running_azure
 from support.freeradius import RADIUSServer, running_freeradius
 from support.mariadb import MariaDB, running_mariadb
 from support.postgres import Postgres, running_postgres
@@ -91,6 +93,23 @@ def mariadb() -> Iterator[MariaDB]:
     """One MariaDB a test process, for who leaves it as it was."""
     with running_mariadb() as server:
         yield server
+
+
+@pytest.fixture
+def azure(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeAzure]:
+    with running_azure(monkeypatch) as fake:
+        yield fake
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_real_clouds() -> Iterator[None]:
+    """Point login and metadata endpoints at a reserved port that refuses connections, for tests without a fake."""
+    with socket.socket() as reserved, pytest.MonkeyPatch.context() as patch:
+        reserved.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{reserved.getsockname()[1]}"
+        patch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", f"http://{address}")
+        patch.setenv("AZURE_AUTHORITY_HOST", address)
+        yield
 
 
 @pytest.fixture(autouse=True)

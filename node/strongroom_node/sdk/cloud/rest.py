@@ -14,7 +14,7 @@ Error messages name the host and the operation, never the URL or the body.
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -37,6 +37,8 @@ CONSISTENCY_DELAY_SECONDS_MAX: Final = 5.0
 
 PAGES_MAX: Final = 1000
 """Pages hold at least 20 items by default, and the largest quota of anything that we list is 10,000."""
+RESPONSE_BYTES_MAX: Final = 4 << 20
+"""Descriptions of Azure's resource providers, the largest responses, can exceed a megabyte."""
 REASON_CHARACTERS_MAX: Final = 512
 CODE_CHARACTERS_MAX: Final = 80
 
@@ -78,9 +80,13 @@ def parse_retry_after(headers: Mapping[str, str]) -> float | None:
 class RESTClient:
     """Calls the APIs of one cloud over pooled connections. Its owner must close it."""
 
-    def __init__(self, provider: str, parse_error: ErrorParser, *, clock: Clock | None = None) -> None:
-        """Create the client. `provider` is the cloud's name in error messages."""
+    def __init__(
+        self, provider: str, parse_error: ErrorParser, *, clock: Clock | None = None, is_pooled: bool = True
+    ) -> None:
+        """Create the client. `provider` is the cloud's name in messages. Unless `is_pooled`, it needs no `close`."""
         self.clock = clock or default_clock
+        self.retry_delays: Sequence[float] = RETRY_DELAYS_SECONDS
+        self._web = web.WebClient(is_pooled=is_pooled)
         self._provider = provider
         self._parse_error = parse_error
         self._tls: ssl.SSLContext | None = None
@@ -110,7 +116,7 @@ class RESTClient:
         elif json is not None:
             sent_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
         is_idempotent = is_idempotent or method in {"GET", "DELETE"}
-        delays = iter(RETRY_DELAYS_SECONDS)
+        delays = iter(self.retry_delays)
         while True:
             response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
             may_retry = response.status == 429 or (response.status >= 500 and is_idempotent)
@@ -184,6 +190,7 @@ class RESTClient:
 
     async def close(self) -> None:
         """Close the pooled connections. Calls in flight finish."""
+        await self._web.close()
 
     async def _send_authorized(
         self,
@@ -210,7 +217,9 @@ class RESTClient:
         if self._tls is None:
             self._tls = await asyncio.to_thread(web.create_tls_context, "")  # reads the system's CAs
         try:
-            return await web.send_request(method, url, headers=headers, body=body, tls=self._tls)
+            return await self._web.send_request(
+                method, url, headers=headers, body=body, tls=self._tls, bytes_max=RESPONSE_BYTES_MAX
+            )
         except web.WebFailed as error:
             raise SystemUnreachable(
                 f"{self._describe(url)} is unreachable for the call to {operation}: {error}"

@@ -1,0 +1,211 @@
+"""Azure's environments, access tokens and errors, and calls to Microsoft Graph, Resource Manager and Key Vault."""
+
+import asyncio
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+from strongroom_client.azure_host import AzureIdentityUnreachable, fetch_host_token
+from strongroom_client.errors import CredentialsUnavailable
+from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
+from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.web import WebResponse
+
+KEY_VAULT_API_VERSION: Final = "7.4"
+
+_TENANT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}")
+"""A GUID or a domain name. It becomes part of a URL."""
+
+
+@dataclass(frozen=True, slots=True)
+class AzureEnvironment:
+    """The endpoints of one Azure cloud. URLs have no trailing slash."""
+
+    name: str
+    authority: str
+    graph: str
+    resource_manager: str
+    key_vault_suffix: str
+
+
+ENVIRONMENTS: Final = (
+    AzureEnvironment(
+        "AzurePublicCloud",
+        "https://login.microsoftonline.com",
+        "https://graph.microsoft.com",
+        "https://management.azure.com",
+        "vault.azure.net",
+    ),
+    AzureEnvironment(
+        "AzureUSGovernmentCloud",
+        "https://login.microsoftonline.us",
+        "https://graph.microsoft.us",
+        "https://management.usgovcloudapi.net",
+        "vault.usgovcloudapi.net",
+    ),
+    AzureEnvironment(
+        "AzureChinaCloud",
+        "https://login.chinacloudapi.cn",
+        "https://microsoftgraph.chinacloudapi.cn",
+        "https://management.chinacloudapi.cn",
+        "vault.azure.cn",
+    ),
+)
+
+
+def find_environment(name: str) -> AzureEnvironment:
+    """Return the environment with a case-insensitive name. Raises BadRequest.
+
+    The default is the public cloud, whose authority `AZURE_AUTHORITY_HOST` overrides as it does for Azure's libraries.
+    """
+    if not name:
+        authority = os.environ.get("AZURE_AUTHORITY_HOST", "").removeprefix("https://").rstrip("/")
+        return replace(ENVIRONMENTS[0], authority=f"https://{authority}") if authority else ENVIRONMENTS[0]
+    for environment in ENVIRONMENTS:
+        if environment.name.lower() == name.lower():
+            return environment
+    names = ", ".join(environment.name for environment in ENVIRONMENTS)
+    raise BadRequest(f'no cloud configuration matching the name "{name[:64]}"; environment is one of {names}')
+
+
+@dataclass(frozen=True, slots=True)
+class AzureCredentials:
+    """An application's client secret. Without a secret, the node's own identity is used, selected by `client_id`.
+
+    A mount must call `require_host_identity` before it uses credentials without a secret.
+    """
+
+    environment: AzureEnvironment
+    tenant_id: str = ""
+    client_id: str = ""
+    client_secret: str = field(default="", repr=False)
+
+    def __post_init__(self) -> None:
+        """Raise BadRequest if the tenant is malformed, or if a secret lacks its tenant or client ID."""
+        if self.tenant_id and not _TENANT.fullmatch(self.tenant_id):
+            raise BadRequest("tenant_id must be a GUID or a domain name")
+        if self.client_secret and not (self.tenant_id and self.client_id):
+            raise BadRequest("client_secret needs tenant_id and client_id")
+
+
+def parse_azure_error(response: WebResponse) -> tuple[str, str]:
+    """Return the code and message of an error. Key Vault's inner code is more specific, and replaces the outer one."""
+    body = response.json()
+    error = body.get("error") if isinstance(body, dict) else None
+    if isinstance(error, str):  # OAuth; the description ends with trace IDs
+        return error, str(body.get("error_description", "")).partition("Trace ID:")[0]
+    if not isinstance(error, dict):
+        return "", ""
+    inner = error.get("innererror")
+    code = (inner.get("code") if isinstance(inner, dict) else None) or error.get("code")
+    return str(code or ""), str(error.get("message") or "")
+
+
+def create_rest_client(*, is_pooled: bool = True) -> RESTClient:
+    """Create the transport of Azure clients. Unless `is_pooled` is false, its owner must close it."""
+    return RESTClient("Azure", parse_azure_error, is_pooled=is_pooled)
+
+
+def quote_segment(text: str) -> str:
+    """Escape one segment of a URL path. Raises BadRequest for a segment that would change the path's meaning."""
+    if text in {"", ".", ".."}:
+        raise BadRequest(f'"{text}" is not a valid name or ID in Azure')
+    return quote(text, safe="")
+
+
+def quote_resource_id(resource_id: str) -> str:
+    """Escape a Resource Manager ID or scope as a URL path. Raises BadRequest."""
+    segments = resource_id.strip("/")
+    return "".join(f"/{quote_segment(segment)}" for segment in segments.split("/")) if segments else ""
+
+
+def quote_odata(text: str) -> str:
+    """Return text as an OData string literal."""
+    return "'" + text.replace("'", "''") + "'"
+
+
+def require_text(document: Mapping[str, Any], name: str) -> str:
+    """Return a string property of a response. Raises UpstreamFailed if it is missing."""
+    value = document.get(name)
+    if not isinstance(value, str) or not value:
+        raise UpstreamFailed(f"Azure's response lacks {name}")
+    return value
+
+
+class AzureClient:
+    """Calls Azure as one identity, and caches its access tokens.
+
+    Options and errors are those of `RESTClient.call`. If Azure rejects the credentials, a call raises SystemRejected.
+    """
+
+    def __init__(self, credentials: AzureCredentials, rest: RESTClient) -> None:
+        self.credentials = credentials
+        self.rest = rest
+        self._tokens: dict[str, TokenCache] = {}
+
+    def get_tokens(self, resource: str) -> TokenCache:
+        """Return the token cache of a resource, such as `https://vault.azure.net`."""
+        if resource not in self._tokens:
+            self._tokens[resource] = TokenCache(partial(self._fetch_token, resource), self.rest.clock)
+        return self._tokens[resource]
+
+    async def call_graph(self, method: str, path: str, **options: Any) -> dict[str, Any]:
+        """Call Microsoft Graph v1.0. `path` is escaped and starts with a slash."""
+        graph = self.credentials.environment.graph
+        return await self.rest.call(method, f"{graph}/v1.0{path}", tokens=self.get_tokens(graph), **options)
+
+    async def list_graph(self, path: str, **options: Any) -> list[dict[str, Any]]:
+        """Return all items of a Graph collection."""
+        graph = self.credentials.environment.graph
+        return await self.rest.list_items(f"{graph}/v1.0{path}", "value", tokens=self.get_tokens(graph), **options)
+
+    async def call_arm(self, method: str, resource_id: str, api_version: str, **options: Any) -> dict[str, Any]:
+        """Call Resource Manager for an unescaped resource ID."""
+        url, tokens = self._locate_resource(resource_id, api_version)
+        return await self.rest.call(method, url, tokens=tokens, **options)
+
+    async def list_arm(self, collection_id: str, api_version: str, **options: Any) -> list[dict[str, Any]]:
+        """Return all items of a Resource Manager collection."""
+        url, tokens = self._locate_resource(collection_id, api_version)
+        return await self.rest.list_items(url, "value", tokens=tokens, **options)
+
+    async def call_key_vault(self, method: str, url: str, **options: Any) -> dict[str, Any]:
+        """Call a Key Vault or a Managed HSM. The token is for the URL's parent domain, such as `vault.azure.net`."""
+        tokens = self.get_tokens("https://" + (urlsplit(url).hostname or "").partition(".")[2])
+        return await self.rest.call(method, f"{url}?api-version={KEY_VAULT_API_VERSION}", tokens=tokens, **options)
+
+    def _locate_resource(self, resource_id: str, api_version: str) -> tuple[str, TokenCache]:
+        base = self.credentials.environment.resource_manager
+        return f"{base}{quote_resource_id(resource_id)}?api-version={quote(api_version)}", self.get_tokens(base)
+
+    async def _fetch_token(self, resource: str) -> AccessToken:
+        credentials = self.credentials
+        if not credentials.client_secret:
+            return await self._fetch_host_token(resource)
+        url = f"{credentials.environment.authority}/{credentials.tenant_id}/oauth2/v2.0/token"
+        form = {
+            "grant_type": "client_credentials",
+            "client_id": credentials.client_id,
+            "client_secret": credentials.client_secret,
+            "scope": f"{resource}/.default",
+        }
+        try:
+            response = await self.rest.call("POST", url, operation="log in", form=form, is_idempotent=True)
+        except CloudError as error:
+            # Callers read a CloudError's status as the outcome of their own call, such as 404 for "already deleted".
+            raise SystemRejected(error.messages[0].replace(credentials.client_secret, "[client_secret]")) from None
+        lifetime = str(response.get("expires_in"))
+        return AccessToken(require_text(response, "access_token"), float(lifetime) if lifetime.isdecimal() else 0.0)
+
+    async def _fetch_host_token(self, resource: str) -> AccessToken:
+        options = {"client_id": self.credentials.client_id, "authority": self.credentials.environment.authority}
+        try:
+            return AccessToken(*await asyncio.to_thread(fetch_host_token, resource, os.environ, **options))
+        except CredentialsUnavailable as error:
+            kind = SystemUnreachable if isinstance(error, AzureIdentityUnreachable) else SystemRejected
+            raise kind(f"client_secret is not set, and the node's own Azure identity failed: {error}") from None
