@@ -17,6 +17,7 @@ from strongroom_node.config.sources import read_variable
 
 _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
     "awskms": {"kms_key_id": "AWSKMS_SEAL_KEY_ID"},
+    "azurekeyvault": {"vault_name": "AZUREKEYVAULT_VAULT_NAME", "key_name": "AZUREKEYVAULT_KEY_NAME"},
     "transit": {
         "address": "ADDR",
         "token": "TOKEN",
@@ -40,6 +41,13 @@ _FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "secret_key": ("AWS_SECRET_ACCESS_KEY",),
         "session_token": ("AWS_SESSION_TOKEN",),
         "endpoint": ("AWS_KMS_ENDPOINT",),
+    },
+    "azurekeyvault": {
+        "tenant_id": ("AZURE_TENANT_ID",),
+        "client_id": ("AZURE_CLIENT_ID",),
+        "client_secret": ("AZURE_CLIENT_SECRET",),
+        "environment": ("AZURE_ENVIRONMENT",),
+        "resource": ("AZURE_AD_RESOURCE",),
     },
 }
 """Maps each setting to the provider's own variables; the first one that is set wins."""

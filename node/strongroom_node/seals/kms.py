@@ -1,4 +1,4 @@
-"""The shared implementation of seals that use a KMS: `transit` and `awskms`."""
+"""The shared implementation of seals that use a KMS, such as `transit` and `awskms`."""
 
 import operator
 from collections.abc import Callable

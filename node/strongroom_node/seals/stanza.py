@@ -1,13 +1,17 @@
 """Read the settings of a seal stanza. Errors name the setting but never its value, which may be a key."""
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final
 
 from strongroom_storage.seal.errors import SealConfigInvalid
 
 _TRUE: Final = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
+_FILE_BYTES_MAX: Final = 64 << 10
+"""Far above the size of any credential; protects against a path that names the wrong file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +34,27 @@ class SealStanza:
         if not value:
             raise self.build_error(f"{name} is required")
         return value
+
+    def resolve_string(self, name: str) -> str:
+        """Return a string setting that may be `env://NAME`, `file://PATH` or `string://TEXT`, as in Vault.
+
+        Raises SealConfigInvalid if the reference cannot be resolved.
+        """
+        value = self.get_string(name)
+        scheme, separator, target = value.partition("://")
+        if not separator or scheme not in {"env", "file"}:
+            return value.removeprefix("string://")
+        try:
+            if scheme == "env":
+                resolved = os.environ.get(target, "")
+            else:
+                with Path(target).open("rb") as file:
+                    resolved = file.read(_FILE_BYTES_MAX).decode("utf-8-sig")
+        except (OSError, ValueError):
+            raise self.build_error(f"{name} refers to {value}, which is not a readable text file") from None
+        if not resolved.strip():
+            raise self.build_error(f"{name} refers to {value}, which is empty")
+        return resolved.strip()
 
     def get_boolean(self, name: str) -> bool:
         """Return a boolean setting, which defaults to false. Raises SealConfigInvalid."""

@@ -1,0 +1,93 @@
+"""Wrap and unwrap data keys with a key in Azure Key Vault."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+from strongroom_node.sdk.cloud.azure import AzureClient, require_text
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
+from strongroom_node.sdk.errors import RequestError, SystemRejected
+from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.wrapped import WrappedKey
+
+CALL_TIMEOUT_SECONDS: Final = 30.0
+"""Timeout for one wrap or unwrap: a login and two calls, with their retries."""
+
+ALGORITHM: Final = "RSA-OAEP-256"
+
+_VERSION: Final = re.compile(r"[0-9A-Za-z]{1,64}")
+_INVALID_RESPONSE: Final = "the response is not a valid Key Vault response"
+
+
+class AzureKeyService:
+    """A Key Vault key service. It needs the key permissions `get`, `wrapKey` and `unwrapKey`.
+
+    A wrapped key records only the key's version. Its vault and name always come from the configuration, so that write
+    access to the disk cannot direct the node and its access token to another vault.
+    """
+
+    def __init__(self, client: AzureClient, key_url: str) -> None:
+        self._client = client
+        self._key_url = key_url
+
+    async def encrypt(self, data_key: bytes) -> WrappedKey:
+        """Wrap a data key with the key's latest version. Raises SealUnavailable or SealRefused."""
+        async with _translate_errors():
+            version = await self._fetch_latest_version()
+            return WrappedKey(version, await self._use_key(version, "wrap", data_key))
+
+    async def decrypt(self, wrapped: WrappedKey) -> bytes:
+        """Unwrap a data key. Raises UnwrapFailed, SealUnavailable or SealRefused."""
+        if not _VERSION.fullmatch(wrapped.key_id):
+            raise UnwrapFailed("the stored key was not wrapped by Azure Key Vault")
+        async with _translate_errors():
+            try:
+                return await self._use_key(wrapped.key_id, "unwrap", wrapped.ciphertext)
+            except CloudError as error:
+                if error.status not in {400, 404}:
+                    raise
+                await self._fetch_latest_version()  # a deleted key can be recovered, so that must raise SealRefused
+                message = f"the stored key was not wrapped by a version of {self._key_url}, or was changed"
+                raise UnwrapFailed(f"{message} ({error.code or error.status})") from None
+
+    async def run(self) -> None:
+        """Do nothing: access tokens are replaced on demand."""
+
+    async def _fetch_latest_version(self) -> str:
+        key = (await self._client.call_key_vault("GET", self._key_url, operation="read the key")).get("key")
+        version = require_text(key, "kid").rpartition("/")[2] if isinstance(key, dict) else ""
+        if not _VERSION.fullmatch(version):
+            raise SealUnavailable(_INVALID_RESPONSE)
+        return version
+
+    async def _use_key(self, version: str, verb: str, value: bytes) -> bytes:
+        response = await self._client.call_key_vault(
+            "POST",
+            f"{self._key_url}/{version}/{verb}key",
+            operation=f"{verb} a key",
+            json={"alg": ALGORITHM, "value": encode_base64url(value)},
+            is_idempotent=True,
+        )
+        return decode_base64url(require_text(response, "value").rstrip("="))
+
+    def __repr__(self) -> str:
+        """Show the key's URL."""
+        return self._key_url
+
+
+@asynccontextmanager
+async def _translate_errors() -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
+            yield
+    except (CloudError, SystemRejected) as error:
+        raise SealRefused(error.messages[0]) from None
+    except RequestError as error:
+        raise SealUnavailable(error.messages[0]) from None
+    except Base64Invalid:
+        raise SealUnavailable(_INVALID_RESPONSE) from None
+    except TimeoutError:
+        raise SealUnavailable(f"no response from Azure within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
