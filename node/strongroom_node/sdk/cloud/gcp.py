@@ -1,0 +1,233 @@
+"""Calls to Google's REST APIs: service account key files, access tokens and errors.
+
+    gcp = GCPClient(lambda: config.credentials, require_host_identity=system.require_host_identity)
+    account = await gcp.call("GET", build_api_url(IAM, "projects", project, "serviceAccounts", email), operation="...")
+
+Source: https://developers.google.com/identity/protocols/oauth2/service-account, and https://google.aip.dev/193.
+"""
+
+import asyncio
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+from urllib.parse import quote
+
+import msgspec
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from joserfc import jwt
+from joserfc.jwk import RSAKey
+
+from strongroom_client.errors import CredentialsUnavailable
+from strongroom_client.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnreachable, fetch_identity
+from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
+from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.web import WebResponse
+
+T = TypeVar("T")
+
+IAM: Final = "https://iam.googleapis.com/v1"
+TOKEN_URL: Final = "https://oauth2.googleapis.com/token"
+_TOKEN_URLS: Final = frozenset(
+    {TOKEN_URL, "https://accounts.google.com/o/oauth2/token", "https://www.googleapis.com/oauth2/v4/token"}
+)
+"""Older key files name earlier addresses of the same service."""
+
+ASSERTION_TTL_SECONDS: Final = 3600
+"""The longest that Google accepts."""
+KEY_FILE_CHARACTERS_MAX: Final = 64 << 10
+"""A key file has about 2,400 characters."""
+PRIVATE_KEY_CHARACTERS_MAX: Final = 4096
+"""Enough for RSA with 4096 bits. Validating a much larger key would take seconds."""
+RSA_BITS_MIN: Final = 2048
+
+EMAIL: Final = re.compile(r"[\w.+-]{1,100}@[\w.-]{1,150}", re.ASCII)
+"""A service account's email address."""
+
+
+class ServiceAccountKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The fields of a service account's JSON key file that are needed to act as the account."""
+
+    client_email: str
+    private_key: str
+    private_key_id: str
+    project_id: str = ""
+    client_id: str = ""
+
+    def __repr__(self) -> str:
+        """Omit the private key."""
+        return f"<ServiceAccountKey {self.private_key_id} of {self.client_email}>"
+
+
+class _TokenResponse(msgspec.Struct):
+    access_token: str
+    expires_in: float = ASSERTION_TTL_SECONDS
+
+
+def parse_key_file(text: str) -> ServiceAccountKey:
+    """Parse and validate a JSON key file. Blocks for about 50 ms. Raises BadRequest, which never quotes the file.
+
+    Other types of credentials are rejected, because they can make the node read its files and fetch URLs.
+    """
+    if len(text) > KEY_FILE_CHARACTERS_MAX:
+        raise BadRequest(f"invalid credentials: a key file has at most {KEY_FILE_CHARACTERS_MAX} characters")
+    try:
+        fields = msgspec.json.decode(text.removeprefix("\ufeff"), type=dict[str, Any])
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        raise BadRequest("invalid credentials: expected the content of a JSON key file, as in @key.json") from None
+    if fields.get("type", "service_account") != "service_account":
+        raise BadRequest(
+            'invalid credentials: type must be "service_account"; other types work only in GOOGLE_APPLICATION_CREDENTIALS'
+        )
+    if str(fields.get("token_uri", TOKEN_URL)) not in _TOKEN_URLS:
+        raise BadRequest(f"invalid credentials: token_uri must be {TOKEN_URL}")
+    if fields.get("universe_domain", "googleapis.com") != "googleapis.com":
+        raise BadRequest("invalid credentials: universe_domain must be googleapis.com")
+    try:
+        key = msgspec.convert(fields, ServiceAccountKey)
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"invalid credentials: {error}") from None
+    if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
+        raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
+    _load_private_key(key.private_key, is_validated=False)
+    return key
+
+
+def _load_private_key(pem: str, *, is_validated: bool) -> rsa.RSAPrivateKey:
+    key = None
+    try:
+        if len(pem) <= PRIVATE_KEY_CHARACTERS_MAX:
+            key = load_pem_private_key(pem.encode(), None, unsafe_skip_rsa_key_validation=is_validated)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, rsa.RSAPrivateKey) or key.key_size < RSA_BITS_MIN:
+        raise BadRequest("invalid credentials: private_key is not an unencrypted RSA key of 2048 to 4096 bits in PEM")
+    return key
+
+
+def sign_assertion(key: ServiceAccountKey, scopes: Sequence[str], now: float) -> str:
+    """Sign the grant for an access token (RFC 7523) with a key from `parse_key_file`. Blocks for a few ms."""
+    claims = {"iss": key.client_email, "scope": " ".join(scopes), "aud": TOKEN_URL}
+    times = {"iat": int(now), "exp": int(now) + ASSERTION_TTL_SECONDS}
+    signing_key = RSAKey.import_key(_load_private_key(key.private_key, is_validated=True))
+    return jwt.encode({"alg": "RS256", "kid": key.private_key_id}, claims | times, signing_key)
+
+
+def parse_error(response: WebResponse) -> tuple[str, str]:
+    """Return the code and message of an error from an API, such as `PERMISSION_DENIED`, or from OAuth."""
+    document = response.json()
+    error = document.get("error") if isinstance(document, dict) else None
+    if isinstance(error, str):
+        return error, str(document.get("error_description", ""))
+    if isinstance(error, dict):
+        return str(error.get("status", "")), str(error.get("message", ""))
+    return "", ""
+
+
+def build_api_url(base: str, *segments: str) -> str:
+    """Append path segments to an API's URL, escaping each. Raises BadRequest for one that would change the path."""
+    if any(segment in {"", ".", ".."} for segment in segments):
+        raise BadRequest("a part of a GCP resource name is empty or consists of dots")
+    return "/".join((base, *(quote(segment, safe="@") for segment in segments)))
+
+
+def convert_response(document: object, kind: type[T]) -> T:
+    """Convert a response to a struct. Raises SystemUnreachable, because the call may have taken effect."""
+    try:
+        return msgspec.convert(document, kind, strict=False)  # 64-bit integers arrive as strings
+    except msgspec.ValidationError as error:
+        raise SystemUnreachable(f"GCP sent an unexpected response: {error}") from None
+
+
+class GCPClient:
+    """Calls Google's APIs with the configured credentials. Its owner must close it.
+
+    `get_credentials` returns the current key, or None for the node's Application Default Credentials. Those need
+    google-auth, and `require_host_identity` is called first.
+    """
+
+    def __init__(
+        self,
+        get_credentials: Callable[[], ServiceAccountKey | None],
+        *,
+        require_host_identity: Callable[[str], None],
+    ) -> None:
+        self.rest = RESTClient("GCP", parse_error)
+        self._get_credentials = get_credentials
+        self._require_host_identity = require_host_identity
+        self._cached_tokens: tuple[ServiceAccountKey | None, TokenCache] | None = None
+
+    @property
+    def tokens(self) -> TokenCache:
+        """Return the access token cache of the current credentials, for calls through `rest`."""
+        credentials = self._get_credentials()
+        if self._cached_tokens is None or self._cached_tokens[0] != credentials:
+            self._cached_tokens = credentials, self.create_token_cache(credentials)
+        return self._cached_tokens[1]
+
+    async def call(
+        self,
+        method: str,
+        url: str,
+        *,
+        operation: str,
+        query: Mapping[str, str] | None = None,
+        json: Any = None,
+        headers: Mapping[str, str] | None = None,
+        is_idempotent: bool = False,
+    ) -> dict[str, Any]:
+        """Send an authorized call; see `RESTClient.call`. Raises SystemRejected if GCP rejects the credentials."""
+        return await self.rest.call(
+            method,
+            url,
+            operation=operation,
+            tokens=self.tokens,
+            query=query,
+            json=json,
+            headers=headers,
+            is_idempotent=is_idempotent,
+        )
+
+    def create_token_cache(self, credentials: ServiceAccountKey | None) -> TokenCache:
+        """Create a cache of access tokens for other credentials than the current ones."""
+        if credentials is not None:
+            return TokenCache(partial(self._log_in_with_key, credentials), self.rest.clock)
+        self._require_host_identity("set credentials to a service account's key")
+        return TokenCache(_log_in_as_host, self.rest.clock)
+
+    async def fetch_access_token(
+        self, key: ServiceAccountKey, scopes: Sequence[str] = (CLOUD_PLATFORM_SCOPE,)
+    ) -> AccessToken:
+        """Exchange a key for a new access token. Raises CloudError, with `invalid_grant` for an unknown key."""
+        assertion = await asyncio.to_thread(sign_assertion, key, scopes, self.rest.clock.time())
+        form = {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}
+        operation = "obtain an access token"
+        response = await self.rest.call("POST", TOKEN_URL, operation=operation, form=form, is_idempotent=True)
+        if "access_token" not in response and "id_token" in response:  # Google takes an unknown scope for an audience
+            raise CloudError("GCP", operation, 400, "invalid_scope", "the scope is not the URL of an OAuth scope")
+        token = convert_response(response, _TokenResponse)
+        return AccessToken(token.access_token, token.expires_in)
+
+    async def close(self) -> None:
+        """Close the pooled connections."""
+        await self.rest.close()
+
+    async def _log_in_with_key(self, key: ServiceAccountKey) -> AccessToken:
+        try:
+            return await self.fetch_access_token(key)
+        except CloudError as error:
+            cause = f"{error.code or error.status}: {error.reason}"
+            raise SystemRejected(f"GCP rejects the key {key.private_key_id} of {key.client_email}: {cause}") from None
+
+
+async def _log_in_as_host() -> AccessToken:
+    try:
+        identity = await asyncio.to_thread(fetch_identity)
+    except GoogleUnreachable as error:
+        raise SystemUnreachable(str(error)) from None
+    except CredentialsUnavailable as error:
+        raise SystemRejected(str(error)) from None
+    return AccessToken(identity.token, identity.expires_in)
