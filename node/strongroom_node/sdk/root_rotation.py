@@ -88,9 +88,10 @@ class RootRotation(ABC, Generic[Change]):
             self._attempt = self._schedule_deletion(tx, change, RootKey.NEW, LOST_KEY_SECONDS)
         await tx.commit()
 
-    async def rotate(self) -> tuple[Change, list[str]]:
+    async def rotate(self, *, is_scheduled: bool = False) -> tuple[Change, list[str]]:
         """Create a new key and switch to it once the cloud accepts it. Return the change and any warnings."""
-        self.system.connection().require()
+        if not is_scheduled:  # a task has its own retry schedule
+            self.system.connection().require()
         async with self.lock:
             change = self._pending.get(self.view)
             if change is not None and self.find_configured_key(change) is None:

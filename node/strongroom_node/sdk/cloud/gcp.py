@@ -80,7 +80,7 @@ def parse_key_file(text: str) -> ServiceAccountKey:
         raise BadRequest("invalid credentials: expected the content of a JSON key file, as in @key.json") from None
     if fields.get("type", "service_account") != "service_account":
         raise BadRequest(
-            'invalid credentials: type must be "service_account"; other types work only in GOOGLE_APPLICATION_CREDENTIALS'
+            'invalid credentials: type must be "service_account"; use GOOGLE_APPLICATION_CREDENTIALS for other types'
         )
     if str(fields.get("token_uri", TOKEN_URL)) not in _TOKEN_URLS:
         raise BadRequest(f"invalid credentials: token_uri must be {TOKEN_URL}")

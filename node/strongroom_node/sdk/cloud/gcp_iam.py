@@ -1,0 +1,139 @@
+"""Calls to GCP's IAM API for service accounts and their keys.
+
+URLs name the project whenever it is known: with the wildcard `-`, GCP reports a missing object as 403 instead of 404.
+"""
+
+import asyncio
+from datetime import datetime
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.sdk.cloud.gcp import (
+    IAM,
+    GCPClient,
+    ServiceAccountKey,
+    build_api_url,
+    convert_response,
+    parse_key_file,
+)
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.cloud.tokens import TokenCache
+from strongroom_node.sdk.encoding import decode_base64
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+
+KEYS_MAX: Final = 10
+"""GCP's limit on the user-managed keys of a service account."""
+KEY_ALGORITHM: Final = "KEY_ALG_RSA_2048"
+KEY_TYPE: Final = "TYPE_GOOGLE_CREDENTIALS_FILE"
+ANY_PROJECT: Final = "-"
+ACCOUNT_DOMAIN: Final = ".iam.gserviceaccount.com"
+
+
+class AccountName(NamedTuple):
+    """A service account's project, and its email or unique ID."""
+
+    project: str
+    email: str
+
+    def build_url(self, *segments: str, base: str = IAM) -> str:
+        """Build the URL of the account, or of something below it."""
+        return build_api_url(base, "projects", self.project, "serviceAccounts", self.email, *segments)
+
+
+class ServiceAccount(msgspec.Struct, frozen=True, rename="camel"):
+    """A service account, as the API describes it."""
+
+    email: str
+    project_id: str
+    unique_id: str
+    description: str = ""
+    disabled: bool = False
+
+
+class KeyResource(msgspec.Struct, frozen=True, rename="camel"):
+    """A key, as the API describes it. Only the response to its creation has the private part, in base64."""
+
+    name: str
+    key_algorithm: str = ""
+    key_origin: str = ""
+    valid_after_time: datetime | None = None
+    private_key_type: str = ""
+    private_key_data: str = ""
+
+    @property
+    def id(self) -> str:
+        """Return the key's ID."""
+        return self.name.rpartition("/")[2]
+
+    def __repr__(self) -> str:
+        """Omit the private key."""
+        return f"<KeyResource {self.name}>"
+
+
+def locate_account(email: str, default_project: str = "") -> AccountName:
+    """Return an account's name, with the project from its email. Default accounts and unique IDs contain none."""
+    domain = email.partition("@")[2]
+    project = domain.removesuffix(ACCOUNT_DOMAIN)
+    is_named = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
+    return AccountName(project if is_named else default_project or ANY_PROJECT, email)
+
+
+def is_not_found(error: CloudError) -> bool:
+    """Return whether the object does not exist, or has not replicated yet."""
+    return error.status == 404
+
+
+async def fetch_account(gcp: GCPClient, account: AccountName, *, base: str = IAM) -> ServiceAccount:
+    """Read a service account. Raises CloudError."""
+    response = await gcp.call("GET", account.build_url(base=base), operation=f"read the account {account.email}")
+    return convert_response(response, ServiceAccount)
+
+
+async def create_key(
+    gcp: GCPClient, account: AccountName, algorithm: str = KEY_ALGORITHM, key_type: str = KEY_TYPE
+) -> KeyResource:
+    """Create a key. Raises CloudError."""
+    body = {"keyAlgorithm": algorithm, "privateKeyType": key_type}
+    response = await gcp.call(
+        "POST", account.build_url("keys"), operation=f"create a key of {account.email}", json=body
+    )
+    return convert_response(response, KeyResource)
+
+
+async def parse_created_key(key: KeyResource) -> ServiceAccountKey:
+    """Parse the key file in the response to a key's creation. Raises SystemUnreachable."""
+    try:
+        return await asyncio.to_thread(parse_key_file, decode_base64(key.private_key_data).decode())
+    except (ValueError, BadRequest):
+        raise SystemUnreachable(f"GCP sent an invalid key file for the key {key.id}") from None
+
+
+async def list_keys(gcp: GCPClient, account: AccountName) -> list[KeyResource]:
+    """List the keys that count against `KEYS_MAX`. The API returns them in one page. Raises CloudError."""
+    operation, query = f"list the keys of {account.email}", {"keyTypes": "USER_MANAGED"}
+    response = await gcp.call("GET", account.build_url("keys"), operation=operation, query=query)
+    return convert_response(response.get("keys", []), list[KeyResource])
+
+
+async def has_key(gcp: GCPClient, account: AccountName, key_id: str) -> bool:
+    """Return whether GCP finds a key. Raises CloudError."""
+    try:
+        await gcp.call("GET", account.build_url("keys", key_id), operation=f"read a key of {account.email}")
+    except CloudError as error:
+        if is_not_found(error):
+            return False
+        raise
+    return True
+
+
+async def delete_key(gcp: GCPClient, account: AccountName, key_id: str, *, tokens: TokenCache | None = None) -> bool:
+    """Delete a key, and return whether GCP found it. `tokens` replaces the client's. Raises CloudError."""
+    url, operation = account.build_url("keys", key_id), f"delete a key of {account.email}"
+    try:
+        await gcp.rest.call("DELETE", url, operation=operation, tokens=tokens or gcp.tokens)
+    except CloudError as error:
+        if is_not_found(error):
+            return False
+        raise
+    return True
