@@ -15,6 +15,8 @@ ENVIRONMENTS = {
     "vault": ("vault=2.0.1", "terraform=1.15.5", "terraform-provider-vault=5.9.0"),
     "services": ("kubernetes-server=1.34", "etcd", "consul"),
     "mysql": ("mysql-server=9",),
+    "redis": ("redis-server=8",),
+    "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),
     "python-3.14": ("python=3.14", "pip"),

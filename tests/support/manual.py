@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from support.server import clean_environment, free_port
+from support.server import BINARY, clean_environment, free_port, running_dev
 
 PROJECT = Path(__file__).resolve().parents[2]
 TIMEOUT_SECONDS = 240
@@ -57,6 +57,13 @@ def run_steps(
     outputs = _run_script(script, directory, clean_environment(directory, environment)).split(SEPARATOR)
     for step, output in zip(steps, outputs[:-1], strict=True):
         assert _matches(replace_ports(step.output), output), f"{step.commands}printed:{output}"
+
+
+def run_on_dev_server(steps: Sequence[Step], directory: Path) -> None:
+    """Run the steps of a reference page, which assumes a running server and a root token."""
+    with running_dev() as server:
+        path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
+        run_steps(steps, directory, {"PATH": path, "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
 
 
 def _matches(expected: str, output: str) -> bool:

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 
 from msgspec.structs import replace
 
+from strongroom_node.engines.database.address import HOST_FIELDS, parse_address
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
 from strongroom_node.engines.database.plugins import registry
@@ -16,7 +17,7 @@ from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionUR
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, USERS, Config
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
 from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
-from strongroom_node.engines.database.statements import StatementsField, parse_statements
+from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.certificates import encode_pem, parse_pem_blocks
 from strongroom_node.sdk.durations import format_duration
@@ -48,6 +49,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "tls_certificate_key": Text("Client certificate and private key in one PEM bundle, for MySQL.", secret=True),
     "tls_server_name": Text("Name to verify in a MySQL server's certificate. Default: its host."),
     "tls_skip_verify": Bool("Whether to skip verification of a MySQL server's certificate, even with tls_ca."),
+    **HOST_FIELDS,
     "password_authentication": Text(
         "`password` to send passwords in plaintext, even if the database stores SCRAM verifiers."
     ),
@@ -94,7 +96,8 @@ _DETAILS: Final = tuple(
 
 def describe_connection(config: Config) -> dict[str, Any]:
     """Describe a connection, omitting passwords and private keys."""
-    details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name == "connection_url"}
+    always = ("tls", "insecure_tls") if config.host else ("connection_url",)
+    details = {name: value for name in _DETAILS if (value := getattr(config, name)) or name in always}
     if config.max_connection_lifetime:  # Terraform expects a string here
         details["max_connection_lifetime"] = format_duration(config.max_connection_lifetime)
     return {
@@ -112,9 +115,9 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
         apply_request_fields(before or Config(), request, **_split_certificate_and_key(request)), request
     )
     plugin = registry.load_plugin(config.plugin_name)
-    if not config.connection_url:
-        raise BadRequest("error creating database object: connection_url cannot be empty")
-    url = plugin.parse_url(config.connection_url)
+    if plugin.parse_url is not None:
+        config = replace(config, **{name: getattr(Config(), name) for name in HOST_FIELDS})
+    url = parse_address(config)
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
     given = config.root.given
@@ -125,10 +128,12 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
         is_stored = config.root.given.password == given.password
-        if is_stored and plugin.parse_url(before.connection_url).address.hosts != url.address.hosts:
+        if is_stored and parse_address(before).address.hosts != url.address.hosts:
             raise BadRequest(
                 "hide_root is set: provide the password too, because the stored one is never sent to another host"
             )
+    if config.host and not config.username:
+        raise BadRequest("error creating database object: username cannot be empty")
     parse_statements(config.root_rotation_statements, plugin.dialect)
     generate_username(config.username_template, plugin, "display", "role", 0.0)
     return replace(config, connection_url=url.template)
@@ -201,16 +206,27 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             engine.system.schedule(tx, ROTATE.name, name, at, name)
     await tx.commit()
     await engine.system.retry_removals(name)
+    warnings += _list_setting_warnings(request, config, database.plugin.dialect)
+    text = "; ".join(filter(None, warnings))
+    return build_empty_response(text) if text else None
+
+
+def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -> list[str]:
+    """Return warnings about settings that are accepted, but may not do what the operator expects."""
+    warnings = []
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is stored separately, and is not returned by reads")
-    statements = parse_statements(config.root_rotation_statements, database.plugin.dialect)
+    statements = parse_statements(config.root_rotation_statements, dialect)
     warnings += list_statement_warnings("root_rotation_statements", statements)
     if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
+    if not config.host and (unused := sorted(HOST_FIELDS.keys() & request.fields.keys())):
+        warnings.append(f"{config.plugin_name} ignores {', '.join(unused)}: put these settings into connection_url")
+    if config.host and config.ca_cert and not config.tls:
+        warnings.append("ca_cert has no effect without tls=true, and the connection is not encrypted")
     if request.get("reassign_to"):
         warnings.append(REASSIGN_WARNING)
-    text = "; ".join(filter(None, warnings))
-    return build_empty_response(text) if text else None
+    return warnings
 
 
 def _build_server_change_warning(before: Config | None, config: Config) -> str:
@@ -218,9 +234,7 @@ def _build_server_change_warning(before: Config | None, config: Config) -> str:
     if before is None:
         return ""
     try:
-        old, new = (
-            registry.load_plugin(each.plugin_name).parse_url(each.connection_url).address for each in (before, config)
-        )
+        old, new = (parse_address(each).address for each in (before, config))
     except BadRequest:  # an earlier release accepted that URL, and this write may be the fix
         return ""
     if not set(old.hosts).isdisjoint(new.hosts) or set(old.formatted_hosts.split(",")) <= set(config.moved_from):

@@ -12,7 +12,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import StatementRejected, UserChange, UserRemoval
 from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, build_user_key, delete_user_entries
 from strongroom_node.engines.database.roles import require_allowed
-from strongroom_node.engines.database.statements import parse_statements
+from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, format_multierror
@@ -56,7 +56,7 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
     internal = {**_build_revocation_data(name, role, username), "hosts": database.hosts}
     secret = Secret(USER.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     count, seconds = (
-        len(parse_statements(role.creation_statements, database.plugin.dialect)),
+        len(_parse_creation_statements(role, database)),
         database.plugin.statement_seconds,
     )
     may_outlast = server.may_outlast or count > AWAITED_STATEMENTS_MAX
@@ -105,9 +105,7 @@ async def _build_creation(
 ) -> UserChange:
     """Build the creation statements, and the rollback statements for a partial failure."""
     dialect = database.plugin.dialect
-    change = await engine.render_statements(
-        database, parse_statements(role.creation_statements, dialect), values, verifier
-    )
+    change = await engine.render_statements(database, _parse_creation_statements(role, database), values, verifier)
     rollback = await engine.render_statements(
         database, parse_statements(role.rollback_statements, dialect), {"name": values["name"]}
     )
@@ -134,9 +132,17 @@ def _require_allowed_role(engine: DatabaseEngine, name: str) -> tuple[Role, Data
         raise BadRequest(f"unknown role: {name}")
     database = engine.get_database(role.db_name)
     require_allowed(name, database.config)
-    if not parse_statements(role.creation_statements, database.plugin.dialect):
+    if not _parse_creation_statements(role, database):
         raise BadRequest(format_multierror("empty creation statements"))
     return role, database
+
+
+def _parse_creation_statements(role: Role, database: Database) -> tuple[Statement, ...]:
+    """Parse a role's creation statements, or else the plugin's default."""
+    plugin = database.plugin
+    return parse_statements(role.creation_statements, plugin.dialect) or parse_statements(
+        [plugin.creation_statement], plugin.dialect
+    )
 
 
 def _build_revocation_data(name: str, role: Role, username: str) -> dict[str, Any]:

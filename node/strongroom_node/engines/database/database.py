@@ -156,7 +156,7 @@ class Database:
     async def connect(self, account: Account) -> DatabaseSession:
         """Open a separate session. Raises OSError, SystemUnreachable or SystemRejected."""
         async with asyncio.timeout(LOGIN_TIMEOUT_SECONDS):
-            return await self.plugin.connect(self._address, account.username, account.password, self.config.tls)
+            return await self.plugin.connect(self._address, account.username, account.password, self.config.tls_files)
 
     async def try_login(self, account: Account) -> str:
         """Return why an account cannot log in, or "" if its password is accepted.

@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.engines.database.address import parse_address
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import UserChange
@@ -70,7 +71,7 @@ class DatabaseEngine(Engine):
     def create_database_client(self, name: str, config: Config) -> Database:
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
         plugin = registry.load_plugin(config.plugin_name)
-        address = plugin.parse_url(config.connection_url).address
+        address = parse_address(config).address
         if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user
             self.system.require_host_identity("set a TCP host in connection_url")
         return Database(config, plugin, address, lambda: self.system.connection(name))
@@ -136,7 +137,7 @@ class DatabaseEngine(Engine):
         texts = database.plugin.fill(statements, {**values, "username": values["name"]}, verifier)
         written = "\n".join(statement.text for statement in statements)
         commands = tuple(statement.command for statement in statements)
-        return UserChange(values["name"], texts, written, (password, verifier), commands=commands)
+        return UserChange(values["name"], texts, written, (password, verifier), commands=commands, password=password)
 
     # --- closing
 

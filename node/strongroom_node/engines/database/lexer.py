@@ -74,6 +74,8 @@ MYSQL: Final = Dialect(
     dict([_define_quoting("`"), *(_define_quoting(quote, escapes_quote=True) for quote in "'\"")]),
     has_nested_comments=False,
 )
+PLAIN_TEXT: Final = Dialect("", _PLACEHOLDER, {}, has_nested_comments=False)
+"""For databases without SQL: each text is one statement, and values are inserted without escaping."""
 
 _COMMENT_MARK: Final = re.compile(r"/\*|\*/")
 _PASSWORD_CLAUSE: Final = re.compile(

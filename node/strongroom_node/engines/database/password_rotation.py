@@ -115,7 +115,8 @@ class PasswordRotation:
         )
         async with self._database.open_change() as ask:
             await self._engine.system.require_active()
-            await ask("rotate", lambda session: session.run(change))
+            warning = await ask("rotate", lambda session: session.run(change))
+        self.warning = warning or ""
 
 
 def _build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:

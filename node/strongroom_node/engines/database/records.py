@@ -51,6 +51,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
     disable_automated_rotation: bool = False
     skip_static_role_import_rotation: bool = False
+    host: str = ""
+    """This field and the next four replace `connection_url` for plugins without a URL; see `address.py`."""
+    port: int = 0
+    tls: bool | None = False
+    insecure_tls: bool = False
+    ca_cert: str = ""
 
     @property
     def username(self) -> str:
@@ -70,10 +76,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.root
 
     @property
-    def tls(self) -> TLSFiles:
+    def tls_files(self) -> TLSFiles:
         """Return the connection's TLS settings."""
+        is_unverified = bool(self.host) and (self.insecure_tls or self.tls_skip_verify)
+        ca = "" if is_unverified else self.ca_cert or self.tls_ca
         return TLSFiles(
-            self.tls_ca, self.tls_certificate, self.private_key, self.tls_server_name, takes_any=self.tls_skip_verify
+            ca, self.tls_certificate, self.private_key, self.tls_server_name, takes_any=self.tls_skip_verify
         )
 
     def was_replaced(self, password: str) -> bool:

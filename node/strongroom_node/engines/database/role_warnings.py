@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from strongroom_node.engines.database.statements import PLACEHOLDERS, Statement
+from strongroom_node.engines.database.statements import PLACEHOLDERS, PLAIN_TEXT, Statement
 
 UNKNOWN_PLACEHOLDERS_LISTED_MAX: Final = 4
 
@@ -40,6 +40,8 @@ def list_statement_warnings(field: str, statements: Sequence[Statement]) -> Iter
             f"{field} has the unknown placeholder {_format_placeholders(unknown)}: "
             f"only {_format_placeholders(PLACEHOLDERS)} are replaced"
         )
+    elif statements and statements[0].dialect is PLAIN_TEXT:
+        return  # the other warnings are about SQL
     elif len(statements) == 1 and not names and _FILE_NAME.fullmatch(statements[0].text):
         yield f"{field} looks like a file name, not SQL: write {field}=@FILE to send the file's content"
     elif statements and field == "creation_statements" and names.isdisjoint({"name", "username"}):

@@ -109,7 +109,10 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
         ]
 
     if config is not None:
-        warnings = check_fields(registry.load_plugin(config.plugin_name).dialect)
+        plugin = registry.load_plugin(config.plugin_name)
+        warnings = check_fields(plugin.dialect)
+        unused = [field for field in plugin.unused_statements if getattr(role, field)]
+        warnings += [f"{config.plugin_name} ignores {field}" for field in unused]
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings

@@ -11,6 +11,7 @@ import msgspec
 
 from strongroom_node.engines.database.lexer import (
     MYSQL,
+    PLAIN_TEXT,
     POSTGRESQL,
     Dialect,
     DollarQuoted,
@@ -24,6 +25,7 @@ from strongroom_node.sdk.fields import Field, FieldInvalid, Text
 
 __all__ = [
     "MYSQL",
+    "PLAIN_TEXT",
     "POSTGRESQL",
     "Dialect",
     "Statement",

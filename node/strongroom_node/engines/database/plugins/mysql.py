@@ -297,6 +297,8 @@ class MySQL:
     username_max = 80  # MariaDB's limit; MySQL enforces its own limit of 32
     statement_seconds = 2 * CHANGE_TIMEOUT_SECONDS
     username_template = '{{ printf "v-%s-%s-%s" (.DisplayName | truncate 4) (.RoleName | truncate 8) (random 16) }}'
+    creation_statement = ""
+    unused_statements = ()
     renew_statement = ""
     password_statement = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
     parse_url = staticmethod(parse_mysql_dsn)

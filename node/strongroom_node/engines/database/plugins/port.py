@@ -1,8 +1,8 @@
 """The interface of a database plugin."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from strongroom_node.engines.database.statements import Dialect, Statement
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
@@ -99,6 +99,8 @@ class UserChange:
     """Statements that remove a partially created user on databases that cannot roll back."""
     commands: tuple[str, ...] = ()
     """The `Statement.command` of each statement."""
+    password: str = field(default="", repr=False)
+    """The user's new password, if the change sets one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,8 +134,8 @@ class DatabaseSession(Protocol):
         A new session is needed if the server is read-only or the session has state that cannot be reset.
         """
 
-    async def run(self, change: UserChange) -> None:
-        """Run statements."""
+    async def run(self, change: UserChange) -> str | None:
+        """Run renewal or rotation statements. Return a warning for the operator, if there is one."""
 
     async def prepare_user(self, change: UserChange, mark: str) -> None:
         """Run the part of `create_user` that the database rolls back automatically if that call does not follow."""
@@ -163,6 +165,7 @@ class DatabaseSession(Protocol):
         """Close the session immediately."""
 
 
+@runtime_checkable
 class DatabasePlugin(Protocol):
     """A driver for one type of database."""
 
@@ -173,13 +176,20 @@ class DatabasePlugin(Protocol):
     """Maximum length of a username, in characters."""
     statement_seconds: int
     """Maximum duration of one statement."""
+    creation_statement: str
+    """The default creation statement; empty if each role must have its own."""
     renew_statement: str
     """The default renewal statement; empty if the database's users do not expire."""
     password_statement: str
     """The default password rotation statement."""
 
-    def parse_url(self, url: str) -> ConnectionURL:
-        """Parse a connection URL. Raises BadRequest."""
+    @property
+    def unused_statements(self) -> Sequence[str]:
+        """Return the statement fields of a role that the plugin ignores, so that writing one gives a warning."""
+
+    @property
+    def parse_url(self) -> Callable[[str], ConnectionURL] | None:
+        """Return the parser of `connection_url`, which raises BadRequest; None to take `host` and `port`."""
 
     def can_share_session(self, change: UserChange) -> bool:
         """Return whether another change can follow this one in a batch without seeing its session state."""

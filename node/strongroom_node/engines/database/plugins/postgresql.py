@@ -237,6 +237,8 @@ class PostgreSQL:
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) }}'
     )
+    creation_statement = ""
+    unused_statements = ()
     renew_statement = "ALTER ROLE \"{{name}}\" VALID UNTIL '{{expiration}}'"
     password_statement = "ALTER ROLE \"{{name}}\" WITH PASSWORD '{{password}}'"
     parse_url = staticmethod(parse_postgresql_url)

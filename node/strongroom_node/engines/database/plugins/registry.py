@@ -12,6 +12,8 @@ _PLUGINS: Final = {
     "mysql-aurora-database-plugin": ("mysql", "LEGACY_PLUGIN"),
     "mysql-rds-database-plugin": ("mysql", "LEGACY_PLUGIN"),
     "mysql-legacy-database-plugin": ("mysql", "LEGACY_PLUGIN"),
+    "redis-database-plugin": ("redis", "PLUGIN"),
+    "valkey-database-plugin": ("redis", "PLUGIN"),
 }
 """The module and the attribute of each plugin."""
 

@@ -26,5 +26,7 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
         if files.certificate:
             load_certificate(context, files.certificate, files.key)
     except ValueError:
-        raise BadRequest("tls_ca is not a certificate, or private_key does not match tls_certificate") from None
+        raise BadRequest(
+            "tls_ca or ca_cert is not a certificate, or private_key does not match tls_certificate"
+        ) from None
     return context

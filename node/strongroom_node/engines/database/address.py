@@ -1,0 +1,51 @@
+"""A connection's address, which a plugin takes either from `connection_url` or from `host` and `port`."""
+
+from typing import Any, Final
+
+from strongroom_node.engines.database.plugins import registry
+from strongroom_node.engines.database.plugins.port import ConnectionURL, DatabaseAddress
+from strongroom_node.engines.database.records import Config
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, FieldInvalid, Int, Text
+
+
+class _TLSFlag(Bool):
+    """`tls`. Releases accepted any value, such as MySQL's `skip-verify`, so only a plugin that uses it rejects one."""
+
+    __slots__ = ()
+
+    def coerce(self, value: Any) -> Any:
+        """Parse a boolean, and return None for any other value."""
+        try:
+            return super().coerce(value)
+        except FieldInvalid:
+            return None
+
+
+HOST_FIELDS: Final = {
+    "host": Text("Host of a Redis server."),
+    "port": Int("Port of a Redis server."),
+    "tls": _TLSFlag("Whether to connect to Redis with TLS."),
+    "insecure_tls": Bool("Whether to skip verification of a Redis server's certificate."),
+    "ca_cert": Text("CA certificates that verify a Redis server, in PEM. Default: the system's."),
+}
+
+
+def parse_address(config: Config) -> ConnectionURL:
+    """Return a connection's address. Raises BadRequest."""
+    parse_url = registry.load_plugin(config.plugin_name).parse_url
+    if parse_url is not None:
+        if not config.connection_url:
+            raise BadRequest("error creating database object: connection_url cannot be empty")
+        return parse_url(config.connection_url)
+    if config.connection_url:
+        raise BadRequest(f"{config.plugin_name} takes host and port instead of connection_url")
+    if not config.host or "/" in config.host:
+        raise BadRequest("error creating database object: host must be a hostname or an IP address")
+    if not 0 < config.port < 1 << 16:
+        raise BadRequest("error creating database object: port must be between 1 and 65535")
+    if config.tls is None:
+        raise BadRequest("tls must be true or false")
+    mode = "require" if config.insecure_tls or config.tls_skip_verify else "verify-full"
+    address = DatabaseAddress(((config.host, config.port),), tls=mode if config.tls else "disable")
+    return ConnectionURL(template="", address=address, username="", password="")

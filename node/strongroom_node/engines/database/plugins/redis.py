@@ -1,0 +1,196 @@
+"""Redis and Valkey, whose users are ACL entries. A statement is one ACL rule.
+
+The connection's user needs only `+@admin +ping`. Source: https://redis.io/docs/latest/commands/acl-setuser/.
+"""
+
+import asyncio
+import hashlib
+import re
+from collections.abc import Sequence
+from typing import Final
+
+import structlog
+
+from strongroom_node.engines.database.plugins.port import (
+    CHANGE_TIMEOUT_SECONDS,
+    DatabaseAddress,
+    DatabasePlugin,
+    PasswordRejected,
+    ServerInfo,
+    StatementRejected,
+    TLSFiles,
+    UserChange,
+    UserRemoval,
+)
+from strongroom_node.engines.database.plugins.resp import RedisConnection, RedisError, Reply
+from strongroom_node.engines.database.plugins.tls import build_client_context
+from strongroom_node.engines.database.redaction import redact_message
+from strongroom_node.engines.database.statements import PLAIN_TEXT, Statement
+from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
+
+_TEMPORARY_CODES: Final = frozenset({"BUSY", "LOADING", "MASTERDOWN", "OOM", "TRYAGAIN"})
+_CLIENT_LIMIT: Final = "max number of clients"
+_NO_ACL_FILE: Final = "not configured to use an ACL file"
+_GLOB_CHARACTERS: Final = re.compile(r"[][*?\\]")
+
+NOT_PERSISTENT: Final = "Redis will restore the previous password when it restarts"
+
+_log = structlog.get_logger("database")
+
+
+class RedisSession:
+    """A Redis session. See `port.DatabaseSession`."""
+
+    server = ServerInfo(may_outlast=True)  # Redis cannot time out a command that arrives late
+
+    def __init__(self, connection: RedisConnection) -> None:
+        self._connection = connection
+
+    async def _execute(self, *words: str, change: UserChange | None = None) -> Reply:
+        """Run a command. An error may quote only the operator's own rules from `change`."""
+        try:
+            return await self._connection.execute(*words)
+        except RedisError as error:
+            change = change or UserChange("")
+            message = redact_message(str(error), change.written, (change.username, "acl|setuser"), change.secrets)
+            if error.code in _TEMPORARY_CODES:
+                raise SystemUnreachable(message) from None
+            if error.code in {"NOPERM", "NOAUTH"}:
+                raise SystemRejected(f"the connection's user needs the rules +@admin +ping: {message}") from None
+            raise StatementRejected(message) from None
+
+    async def begin(self) -> bool:
+        """Check that the connection is still open."""
+        try:
+            await self._connection.execute("PING")
+        except RedisError as error:
+            if error.code in _TEMPORARY_CODES:
+                raise SystemUnreachable(f"Redis is not ready: {error.code}") from None
+        return True
+
+    async def run(self, change: UserChange) -> str:
+        """Apply rules to an existing user, and replace its passwords if the change has one."""
+        if not await self.has_user(change.username):  # SETUSER would create it
+            raise StatementRejected(f'user "{change.username}" does not exist')
+        password_rules = ("resetpass", _hash_password(change.password)) if change.password else ()
+        await self._execute("ACL", "SETUSER", change.username, *change.statements, *password_rules, change=change)
+        reason = await self._save_users()
+        return f"{NOT_PERSISTENT}: {reason}" if reason else ""
+
+    async def prepare_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- Redis users carry no mark
+        """Reject an existing name, because SETUSER would change that user and revocation would delete it."""
+        if await self.has_user(change.username):
+            raise StatementRejected(f'user "{change.username}" already exists')
+
+    async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002
+        """Create the user in one atomic command. The password comes last, so that no rule can remove it."""
+        rules = (*change.statements, "on", _hash_password(change.password))
+        await self._execute("ACL", "SETUSER", change.username, *rules, change=change)
+        await self._save_users()
+
+    async def has_user(self, username: str) -> bool:
+        """Return whether a user exists."""
+        return await self._execute("ACL", "GETUSER", username) is not None
+
+    async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
+        """Delete users, which also closes their connections.
+
+        A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
+        """
+        if usernames := [removal.change.username for removal in removals if not removal.mark]:
+            await self._execute("ACL", "DELUSER", *usernames)
+            await self._save_users()
+
+    async def _save_users(self) -> str:
+        """Write the users to the server's ACL file. Return why they were not written, or "".
+
+        A failure does not fail the change, because the file may be read-only by design, as a ConfigMap is.
+        """
+        try:
+            await self._connection.execute("ACL", "SAVE")
+        except RedisError as error:
+            if _NO_ACL_FILE in str(error):
+                return "its configuration has no aclfile"
+            _log.warning("redis ACL file not saved", error=error.code)
+            return "ACL SAVE failed; see its log"
+        return ""
+
+    async def list_marked_users(self, begin: str, name_begin: str, limit: int) -> dict[str, str]:  # noqa: ARG002
+        """Return the users whose names start with `name_begin`, each with an empty mark."""
+        reply = await self._execute("ACL", "USERS")
+        names = [str(name) for name in reply] if isinstance(reply, list) else []
+        return dict.fromkeys(sorted(name for name in names if name.startswith(name_begin))[:limit], "")
+
+    async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:  # noqa: ARG002
+        """Return no memberships: Redis has no roles."""
+        return set()
+
+    async def close(self) -> None:
+        """Close the session."""
+        self.abort()
+
+    def abort(self) -> None:
+        """Close the session immediately."""
+        self._connection.close()
+
+
+def _hash_password(password: str) -> str:
+    """Return the rule that adds a password by its digest, so that the password itself is never sent."""
+    return "#" + hashlib.sha256(password.encode()).hexdigest()
+
+
+class Redis:
+    """The Redis plugin. See `port.DatabasePlugin`."""
+
+    dialect = PLAIN_TEXT
+    username_max = 255  # Redis has no limit of its own
+    statement_seconds = CHANGE_TIMEOUT_SECONDS
+    username_template = (
+        '{{ printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
+        ' | replace " " "_" | uppercase }}'
+    )
+    creation_statement = '["~*", "+@read"]'
+    renew_statement = ""
+    password_statement = '["resetpass"]'
+    unused_statements = ("revocation_statements", "rollback_statements")
+    parse_url = None
+
+    def can_share_session(self, change: UserChange) -> bool:  # noqa: ARG002
+        """Return True: no rule changes the session."""
+        return True
+
+    def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
+        """Return the rules. Callers influence usernames, so a name in a key pattern matches only itself."""
+        names = {key: _GLOB_CHARACTERS.sub(r"\\\g<0>", values[key]) for key in ("name", "username")}
+        rules = (statement.fill({**values, **names}) for statement in statements)
+        return tuple(_hash_password(rule[1:]) if rule.startswith(">") else rule for rule in rules)
+
+    async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> RedisSession:
+        """Connect and log in."""
+        context = build_client_context(address.tls, tls)
+        server_name = (tls.server_name or None) if context else None
+        streams = await asyncio.open_connection(*address.hosts[0], ssl=context, server_hostname=server_name)
+        connection = RedisConnection(*streams)
+        try:
+            await _log_in(connection, username, password)
+        except BaseException:
+            connection.close()
+            raise
+        return RedisSession(connection)
+
+
+async def _log_in(connection: RedisConnection, username: str, password: str) -> None:
+    """Send AUTH. The reply's text is never shown, because an unknown-command error quotes the password."""
+    try:
+        await connection.execute("AUTH", username, password)
+    except RedisError as error:
+        if error.code == "WRONGPASS":
+            raise PasswordRejected("WRONGPASS invalid username-password pair or user is disabled") from None
+        if error.code in _TEMPORARY_CODES or _CLIENT_LIMIT in str(error):
+            raise SystemUnreachable("Redis is starting, busy or at its limit of clients") from None
+        if error.code == "DENIED":
+            raise SystemRejected("Redis is in protected mode") from None
+        raise SystemRejected("the server does not accept AUTH with a username; it needs Redis 6 or newer") from None
+
+
+PLUGIN: Final[DatabasePlugin] = Redis()
