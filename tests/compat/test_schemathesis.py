@@ -33,11 +33,12 @@ LEFT_OUT = (
     "/auth/(aws|github|kubernetes)/login$|/auth/aws/(role/{role}|config/rotate-root)$",
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
+    "/consul/(config/access|creds)(/|$)",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
 METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "radius", "userpass")
-ENGINES = ("aws", "database", "pki", "rabbitmq", "ssh", "totp", "transit")
+ENGINES = ("aws", "consul", "database", "pki", "rabbitmq", "ssh", "totp", "transit")
 
 
 @pytest.fixture

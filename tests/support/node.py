@@ -26,14 +26,16 @@ class Node:
     def now(self):
         return self.time
 
-    async def ask(self, operation, path, token="root", /, *, wrap=0.0, address="127.0.0.1", headers=None, **data):
-        """The response of one request."""
+    async def ask(
+        self, operation, path, token="root", body=(), /, *, wrap=0.0, address="127.0.0.1", headers=None, **data
+    ):
+        """The response of one request. `body` takes fields that have the name of a keyword, such as `address`."""
         if operation in {"list", "scan"} and not path.endswith("/"):
             path += "/"
         request = Request(
             Operation(operation),
             path,
-            data,
+            {**dict(body), **data},
             id="r",
             token=token,
             remote_address=address,
@@ -43,10 +45,10 @@ class Node:
         )
         return await self.core.traffic.handle(request)
 
-    async def refusal(self, operation, path, token="root", /, **more):
+    async def refusal(self, operation, path, token="root", body=(), /, **more):
         """The error that one request ends with."""
         try:
-            answer = await self.ask(operation, path, token, **more)
+            answer = await self.ask(operation, path, token, body, **more)
         except RequestError as error:
             return error
         raise AssertionError(f"{operation} {path} was answered: {answer}")

@@ -73,20 +73,29 @@ def running_program(command: list[Any], home: Path, is_ready: Callable[[], Any])
 
 @dataclass(frozen=True, slots=True)
 class Consul:
-    """An agent with ACLs that deny by default. It serves HTTP at `address` and at `unix_socket`."""
+    """An agent with ACLs that deny by default. It serves HTTP at `address` and `unix_socket`, and HTTPS at `tls_port`."""
 
     address: str
     unix_socket: str = ""
+    tls_port: int = 0
+    ca_pem: str = ""
 
-    def call(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        return request_json(method, f"{self.address}/v1/{path}", body, {"X-Consul-Token": ADMIN_TOKEN})
+    def call(self, method: str, path: str, body: Any = None, token: str = ADMIN_TOKEN) -> tuple[int, Any]:
+        return request_json(method, f"{self.address}/v1/{path}", body, {"X-Consul-Token": token})
+
+    def create_token(self, name: str, rules: str) -> str:
+        """Create a policy and return a token with it."""
+        assert self.call("PUT", "acl/policy", {"Name": name, "Rules": rules})[0] == 200
+        return self.call("PUT", "acl/token", {"Policies": [{"Name": name}]})[1]["SecretID"]
 
 
 @contextmanager
-def running_consul() -> Iterator[Consul]:
+def running_consul(*, is_bootstrapped: bool = True) -> Iterator[Consul]:
     with tempfile.TemporaryDirectory(prefix="consul-") as folder:
-        home, port = Path(folder), free_port()
-        consul = Consul(f"http://127.0.0.1:{port}", f"{home}/http.sock")
+        home, port, ca = Path(folder), free_port(), trustme.CA()
+        consul = Consul(f"http://127.0.0.1:{port}", f"{home}/http.sock", free_port(), ca.cert_pem.bytes().decode())
+        ca.create_child_ca().issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(home / "tls.pem")
+        tokens = {"master": ADMIN_TOKEN, "agent": ADMIN_TOKEN} if is_bootstrapped else {}
         configuration = {
             "server": True,
             "bootstrap_expect": 1,
@@ -94,22 +103,31 @@ def running_consul() -> Iterator[Consul]:
             "bind_addr": "127.0.0.1",
             "client_addr": "127.0.0.1",
             "addresses": {"http": f"127.0.0.1 unix://{consul.unix_socket}"},
+            "cert_file": "tls.pem",
+            "key_file": "tls.pem",
             "disable_update_check": True,
             "performance": {"raft_multiplier": 1},
             "ports": {
                 "http": port,
+                "https": consul.tls_port,
                 "server": free_port(),
                 "serf_lan": free_port(),
                 "serf_wan": -1,
                 "dns": -1,
                 "grpc": -1,
             },
-            "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": ADMIN_TOKEN, "agent": ADMIN_TOKEN}},
+            "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
         }
         (home / "consul.json").write_text(json.dumps(configuration))
         command = [find_program("services", "consul"), "agent", "-config-file=consul.json"]
-        # A session needs its node's health check, which appears shortly after the election.
-        with running_program(command, home, lambda: consul.call("PUT", "session/create", {"TTL": "10s"})[0] == 200):
+
+        def is_ready() -> bool:
+            if not is_bootstrapped:
+                return "ACL not found" in str(consul.call("GET", "acl/token/self"))
+            # A session needs its node's health check, which appears shortly after the election.
+            return consul.call("PUT", "session/create", {"TTL": "10s"})[0] == 200
+
+        with running_program(command, home, is_ready):
             yield consul
 
 

@@ -79,6 +79,10 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "config": {"host": "10.0.0.1", "secret": "s3cret", "read_timeout": 3},
         "users/{name+}": {"policies": ["dev", "ops"]},
     },
+    "consul": {
+        "config/access": "a read omits the token and the certificates",
+        "roles/{name}": {"consul_policies": ["read"], "service_identities": ["web:dc1,dc2"], "ttl": 60},
+    },
     "rabbitmq": {
         "config/lease": {"ttl": 60, "max_ttl": 3600},
         "roles/{name}": {"tags": "management"},

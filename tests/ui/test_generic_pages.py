@@ -24,6 +24,7 @@ ITEMS = {
             "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/app",
         },
     ),
+    "consul": ("roles", {"consul_policies": "readers"}),
     "pki": ("roles", {"allowed_domains": "example.org"}),
     "rabbitmq": ("roles", {"tags": "monitoring"}),
     "ssh": ("roles", {"key_type": "ca", "allow_user_certificates": True, "default_user": "deploy"}),

@@ -13,6 +13,10 @@ aws/static-creds/{} get=aws-read-static-creds-name
 aws/static-roles/{} delete=aws-delete-static-roles-name get=aws-read-static-roles-name
   post=aws-write-static-roles-name
 aws/sts/{} get=aws-generate-sts-credentials post=aws-generate-sts-credentials-with-parameters
+consul/config/access get=consul-read-access-configuration post=consul-configure-access
+consul/creds/{} get=consul-generate-credentials
+consul/roles get=consul-list-roles
+consul/roles/{} delete=consul-delete-role get=consul-read-role post=consul-write-role
 cubbyhole/{} delete=cubbyhole-delete get=cubbyhole-list post=cubbyhole-write
 identity/alias post=alias-create
 identity/alias/id get=alias-list-by-id

@@ -18,6 +18,7 @@ const ENGINES = {
   aws: ["AWS", "Short-lived IAM and STS credentials."],
   totp: ["TOTP", "Generate and validate one-time codes."],
   rabbitmq: ["RabbitMQ", "Short-lived RabbitMQ users."],
+  consul: ["Consul", "Short-lived Consul tokens."],
   "kv-v1": ["Key/value, version 1", "Static secrets without versions."],
 };
 const METHODS = {

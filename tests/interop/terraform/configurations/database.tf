@@ -157,3 +157,19 @@ ephemeral "vault_database_secret" "dynamic" {
     }
   }
 }
+
+resource "vault_database_secret_backend_connection" "redis" {
+  backend           = vault_mount.database.path
+  name              = "redis"
+  verify_connection = false
+
+  redis {
+    host         = "127.0.0.1"
+    port         = var.changed ? 2 : 1
+    username     = "strongroom"
+    password     = "initial"
+    tls          = true
+    insecure_tls = var.changed
+    ca_cert      = var.pem.ca
+  }
+}

@@ -1,0 +1,77 @@
+"""`config/access`: the Consul agent, and the token with which the engine manages other tokens."""
+
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.consul.engine import ACCESS, UNIX_PREFIX, Config, ConsulEngine, describe_failure
+from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebFailed, apply_request_fields
+
+FIELDS: Final = {
+    "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
+    "scheme": Text("http or https.", default="http", common=True),
+    "token": Text('Token with acl = "write". Without one, the engine bootstraps ACLs.', secret=True, common=True),
+    "ca_cert": Text("CA certificates that verify the agent, in PEM. Default: the system's."),
+    "client_cert": Text("Client certificate, in PEM."),
+    "client_key": Text("Private key of the client certificate, in PEM.", secret=True),
+}
+
+
+def _parse_config(request: Request) -> Config:
+    """Build and validate a configuration. A write replaces all fields. Raises BadRequest."""
+    config = apply_request_fields(Config(address=""), request)
+    config = replace(config, scheme=config.scheme or "http", token=config.token.removeprefix("\ufeff").strip())
+    if config.scheme not in {"http", "https"}:
+        raise BadRequest("scheme must be http or https")
+    if not (config.token.isascii() and config.token.isprintable()):
+        raise BadRequest("token must be one line of ASCII text")
+    try:
+        is_valid = config.base_url.count("://") == 1
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise BadRequest("address must be host:port, a URL without user and query, or unix://PATH")
+    if config.ca_cert or config.client_cert or config.client_key:
+        try:
+            config.create_tls_context()
+        except ValueError:
+            raise BadRequest("ca_cert is not a certificate, or client_key does not match client_cert") from None
+    return config
+
+
+async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
+    """Store the configuration. The stored token is retained only for the same address, so it cannot be redirected."""
+    config, before = await engine.system.run_blocking(_parse_config, request), ACCESS.get(engine.view)
+    if config.address.startswith(UNIX_PREFIX):
+        engine.system.require_host_identity("set a TCP address")
+    if not config.token:
+        is_same_agent = before is not None and (before.address, before.scheme) == (config.address, config.scheme)
+        config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
+    await ACCESS.change(engine, request, lambda _before, _request: config)
+    await engine.system.retry_removals()
+    if config.ca_cert and not config.base_url.startswith("https:"):
+        return Response(warnings=["ca_cert has no effect without scheme=https, and the connection is not encrypted"])
+    return None
+
+
+async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
+    """Bootstrap Consul's ACLs, and return the management token. Consul allows this only once."""
+    await engine.system.require_active()
+    with engine.system.connection().asking("login"):
+        response = await engine.send_request(config, "PUT", "acl/bootstrap", {})
+    with suppress(WebFailed, KeyError, TypeError):
+        if response.status == 200:
+            return str(response.json()["SecretID"])
+    reason = describe_failure(response, config) if response.status in {401, 403, 500} else f"status {response.status}"
+    raise BadRequest(f"token not provided and failed to bootstrap ACLs: {reason}")
+
+
+PATHS = ACCESS.paths(
+    "config/access",
+    fields=FIELDS,
+    write=_write_config,
+    describe=lambda config: {"address": config.address, "scheme": config.scheme},
+    setting=False,  # a write replaces the certificates, which a read omits
+    help="Configure the connection to Consul.",
+)

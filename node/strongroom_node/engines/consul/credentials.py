@@ -1,0 +1,143 @@
+"""Dynamic Consul tokens. The engine chooses a token's accessor, so its intent can name the token before it exists."""
+
+import re
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from strongroom_node.engines.consul.engine import Config, ConsulEngine, build_rejection, describe_failure
+from strongroom_node.engines.consul.roles import ROLES, build_token_permissions
+from strongroom_node.sdk.api import (
+    BadRequest,
+    Bool,
+    Creation,
+    Path,
+    Request,
+    Response,
+    Secret,
+    SecretType,
+    SystemRejected,
+    Text,
+    WebFailed,
+    WebResponse,
+    Where,
+)
+from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
+from strongroom_storage.crypto.entropy import random_uuid
+
+IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
+"""How long revocation waits for a creation request that may be in flight."""
+
+SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
+"""Delay before revocation runs a second time, because Consul cannot time out a request that a node sends late."""
+
+_NO_SUCH_TOKEN: Final = re.compile(rb"ACL not found|Cannot find token|token (?:does not exist|not found)")
+
+
+class TokenRejected(BadRequest):
+    """Consul rejected a token before creating it."""
+
+
+async def _issue_token(engine: ConsulEngine, request: Request) -> Response | None:
+    """Create a token with the permissions of a role."""
+    role, name = ROLES.find(engine, request), request.get("name")
+    if role is None:
+        raise BadRequest(f'role "{name[:64]}" not found')
+    config = engine.get_config()
+    engine.system.connection().require()
+    internal = {"accessor": random_uuid(), "role": name, "ns": role.consul_namespace, "partition": role.partition}
+    secret = Secret(TOKEN.name, ttl=role.ttl, max_ttl=role.max_ttl, internal=internal)
+    intent = engine.system.intend(
+        request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
+    )
+    display_name = "" if request.auth is None else request.auth.display_name
+    body = {
+        "AccessorID": internal["accessor"],
+        "Description": f"Vault {name} {display_name} {int(engine.system.now() * 1e9)}",
+        "Local": role.local,
+        **build_token_permissions(role),
+    }
+    async with Creation(intent, rejections=(TokenRejected, SystemRejected)) as creation:
+        token = await creation.send(partial(_create_token, engine, config, internal, body))
+    scope = {"consul_namespace": token.get("Namespace", ""), "partition": token.get("Partition", "")}
+    return await intent.settle(
+        {"token": token["SecretID"], "accessor": body["AccessorID"], "local": role.local, **scope}
+    )
+
+
+def _build_scope(internal: Mapping[str, Any]) -> dict[str, str]:
+    return {"ns": internal["ns"], "partition": internal["partition"]}
+
+
+async def _create_token(
+    engine: ConsulEngine, config: Config, internal: Mapping[str, Any], body: dict[str, Any]
+) -> dict[str, Any]:
+    """Create a token and return Consul's object. After a BadRequest other than TokenRejected, it may exist."""
+    with engine.system.connection().asking("make"):
+        response = await engine.send_request(config, "PUT", "acl/token", _build_scope(internal), body)
+        if response.status not in {200, 400, 500}:
+            raise build_rejection(response, config)
+    if response.status != 200:
+        is_certain = response.status == 400 or b"No such ACL" in response.body
+        error = TokenRejected if is_certain else BadRequest
+        raise error(f"Consul did not create the token: {describe_failure(response, config)}")
+    token = _decode_object(response)
+    if token.get("AccessorID") != body["AccessorID"] or "SecretID" not in token:
+        raise BadRequest("the response to the token request is not from Consul 1.5 or newer")
+    if missing := [name for name in body if isinstance(body[name], list) and not token.get(name)]:
+        raise BadRequest(f"this version of Consul ignored the token's {missing[0]}")
+    return token
+
+
+def _decode_object(response: WebResponse) -> dict[str, Any]:
+    try:
+        decoded = response.json()
+    except WebFailed:
+        return {}
+    return decoded if isinstance(decoded, dict) else {}
+
+
+async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | None:
+    """Delete a token. Only a response that is certainly Consul's counts as success."""
+    config, internal = engine.get_config(), request.secret_data
+    with engine.system.connection().asking("remove"):
+        path = f"acl/token/{internal['accessor']}"
+        response = await engine.send_request(config, "DELETE", path, _build_scope(internal))
+        if response.status == 200 and response.body.strip() == b"true":
+            return None
+        if _NO_SUCH_TOKEN.search(response.body):
+            # Consul uses the same text if the engine's own token is unknown.
+            response = await engine.send_request(config, "GET", "acl/token/self", {})
+            if response.status == 200 and "AccessorID" in _decode_object(response):
+                return None
+        if response.status not in {400, 500}:
+            raise build_rejection(response, config)
+    raise BadRequest(f"Consul did not delete the token: {describe_failure(response, config)}")
+
+
+async def _renew_token(engine: ConsulEngine, request: Request) -> Response:
+    role = ROLES.get(engine.view, request.secret_data["role"])
+    if role is None:
+        raise BadRequest(f'issuing role "{request.secret_data["role"]}" not found')
+    return Response(secret=Secret(TOKEN.name, ttl=role.ttl, max_ttl=role.max_ttl))
+
+
+TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token)
+
+PATHS = (
+    Path(
+        "creds/{name}",
+        fields={"name": Text("Name of the role.", of="roles")},
+        read=_issue_token,
+        where=Where.ACTIVE,
+        answer={
+            "token": Text("The token's secret ID.", secret=True),
+            "accessor": Text("The token's accessor ID."),
+            "local": Bool("Whether the token is valid only in its datacenter."),
+            "consul_namespace": Text("The token's namespace."),
+            "partition": Text("The token's admin partition."),
+        },
+        side_effects=True,
+        help="Create a Consul token, which is deleted when its lease expires.",
+    ),
+)

@@ -1,0 +1,135 @@
+"""A Consul mount: its configuration, and its client for Consul's ACL API.
+
+Source: https://developer.hashicorp.com/consul/api-docs/acl/tokens
+"""
+
+import re
+import ssl
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import urlencode
+
+import msgspec
+
+from strongroom_node.sdk.api import (
+    BadRequest,
+    Engine,
+    MountContext,
+    Records,
+    SystemRejected,
+    SystemUnreachable,
+    WebClient,
+    WebFailed,
+    WebResponse,
+    create_tls_context,
+    parse_base_url,
+)
+from strongroom_node.sdk.certificates import load_certificate
+
+REASON_CHARACTERS_MAX: Final = 256
+UNIX_PREFIX: Final = "unix://"
+
+_OUTAGE: Final = re.compile(
+    r"leader|no known consul servers|no path to datacenter|failed to get conn|connection|timed? ?out|EOF|legacy mode",
+    re.IGNORECASE,
+)
+"""Consul responds with 500 both when it is unavailable and when a request is invalid. Only the text differs."""
+_QUOTED: Final = re.compile(r'"[^"]*"')
+
+
+class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The address of a Consul agent, and the engine's own token."""
+
+    address: str
+    scheme: str = "http"
+    token: str = ""
+    ca_cert: str = ""
+    client_cert: str = ""
+    client_key: str = ""
+
+    @property
+    def base_url(self) -> str:
+        """Return the agent's URL. As in Consul's clients, `https://` in the address overrides `scheme`."""
+        if self.address.startswith(UNIX_PREFIX):
+            return "http://localhost"
+        scheme = "https" if self.address.startswith("https://") else self.scheme
+        return parse_base_url(f"{scheme}://{re.sub('^https?://', '', self.address)}")
+
+    def create_tls_context(self) -> ssl.SSLContext:
+        """Create the TLS context. Raises ValueError for an invalid certificate or key."""
+        context = create_tls_context(self.ca_cert)
+        if self.client_cert or self.client_key:
+            load_certificate(context, self.client_cert, self.client_key)
+        return context
+
+    def __repr__(self) -> str:
+        """Omit the token and the key."""
+        return f"<Config {self.address}>"
+
+
+ACCESS: Final = Records("config/access", Config)
+
+
+class ConsulEngine(Engine):
+    """A Consul mount, with its connections to the agent."""
+
+    def __init__(self, context: MountContext) -> None:
+        super().__init__(context)
+        self._client = WebClient()
+        self._tls: tuple[Config, ssl.SSLContext] | None = None
+
+    def get_config(self) -> Config:
+        """Return the configuration. Raises BadRequest if there is none."""
+        config = ACCESS.get(self.view)
+        if config is None:
+            raise BadRequest("access credentials for the backend itself haven't been configured; write config/access")
+        return config
+
+    async def send_request(
+        self, config: Config, method: str, path: str, query: Mapping[str, str], body: Any = None
+    ) -> WebResponse:
+        """Send one request, omitting empty query parameters. Raises SystemUnreachable for an outage."""
+        is_socket = config.address.startswith(UNIX_PREFIX)
+        parameters = urlencode({name: value for name, value in query.items() if value})
+        url = f"{config.base_url}/v1/{path}?{parameters}".removesuffix("?")
+        try:
+            response = await self._client.send_request(
+                method,
+                url,
+                headers={"X-Consul-Token": config.token} if config.token else {},
+                body=None if body is None else msgspec.json.encode(body),
+                tls=await self._get_tls_context(config) if url.startswith("https:") else None,
+                unix_socket=config.address.removeprefix(UNIX_PREFIX) if is_socket else "",
+            )
+        except WebFailed as error:
+            raise SystemUnreachable(str(error)) from None
+        is_outage = response.status == 500 and _OUTAGE.search(_QUOTED.sub("", describe_failure(response, config)))
+        if is_outage or response.status > 500 or response.status == 429:
+            raise SystemUnreachable(describe_failure(response, config))
+        return response
+
+    async def _get_tls_context(self, config: Config) -> ssl.SSLContext:
+        if self._tls is None or self._tls[0] != config:
+            self._tls = config, await self.system.run_blocking(config.create_tls_context)
+        return self._tls[1]
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._client.close()
+
+
+def describe_failure(response: WebResponse, config: Config) -> str:
+    """Return the status and the first line of a response, without the engine's token."""
+    text = response.body.decode(errors="replace").strip().partition("\n")[0]
+    text = text.replace(config.token, "[token]") if config.token else text
+    return f"status {response.status}: {text[:REASON_CHARACTERS_MAX]}".removesuffix(": ")
+
+
+def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
+    """Return the error for a response that rejects the engine itself, or that is not from Consul."""
+    if response.status in {401, 403}:
+        hint = 'ACLs must be enabled, and the token needs acl = "write"'
+        return SystemRejected(
+            f"Consul rejected the token in config/access ({hint}): {describe_failure(response, config)}"
+        )
+    return SystemRejected(f"the address in config/access does not lead to Consul's ACL API: status {response.status}")

@@ -1,0 +1,72 @@
+"""Settings of the `consul` engine, and responses that the real Consul in `tests/interop` cannot produce."""
+
+import pytest
+from support.fake_vault import running_fake
+from support.node import running_node
+
+from strongroom_node.engines.consul import credentials
+from strongroom_node.sdk.errors import SystemUnreachable
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        await running.ask("update", "sys/mounts/consul", type="consul")
+        yield running
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("address", "ftp://a"),
+        ("address", "u:p@a"),
+        ("scheme", "ftp"),
+        ("token", "a\nb"),
+        ("ca_cert", "x"),
+        ("client_key", "x"),
+    ],
+)
+async def test_an_invalid_setting_is_named(node, field, value):
+    config = {"address": "127.0.0.1:1", "token": "t", field: value}
+    assert field in str(await node.refusal("update", "consul/config/access", "root", config))
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("service_identities", "web:"),
+        ("service_identities", "web,api"),
+        ("node_identities", "server"),
+        ("token_type", "other"),
+        ("policy", "a2V5"),
+        ("consul_policies", ""),
+    ],
+)
+async def test_an_invalid_role_is_rejected(node, field, value):
+    assert field in str(await node.refusal("update", "consul/roles/app", **{field: value}))
+
+
+async def test_former_field_names_work(node):
+    await node.ask("update", "consul/roles/app", policies="a,b", lease="1m")
+    role = (await node.ask("read", "consul/roles/app")).data
+    assert (list(role["consul_policies"]), role["ttl"], role["lease"]) == (["a", "b"], 60, 60)
+
+
+@pytest.mark.integration
+async def test_only_consul_s_own_response_completes_a_revocation(node, monkeypatch):
+    monkeypatch.setattr(credentials, "random_uuid", lambda: "id")
+    with running_fake() as fake:
+        await node.ask("update", "consul/config/access", "root", {"address": fake.address, "token": "marked-token"})
+        await node.ask("update", "consul/roles/app", consul_policies="a")
+        fake.answer("PUT", "acl/token", {"AccessorID": "id", "SecretID": "s", "Policies": [{"Name": "a"}]})
+        revocation = {"lease_id": (await node.ask("read", "consul/creds/app")).secret.lease_id, "sync": True}
+        for status, body in ((200, b"<html>"), (404, b"not found"), (403, b"denied: marked-token")):
+            fake.answers.clear()
+            fake.answer("DELETE", "acl/token/id", body, status)
+            assert "marked-token" not in str(await node.refusal("update", "sys/leases/revoke", **revocation))
+        fake.answers.clear()
+        fake.answer("DELETE", "acl/token/id", b"Cannot find token to delete", 404)
+        fake.answer("GET", "acl/token/self", {"AccessorID": "own"})
+        await node.ask("update", "sys/leases/revoke", **revocation)
+        fake.answer("PUT", "acl/token", b"No cluster leader", 500)
+        assert isinstance(await node.refusal("read", "consul/creds/app"), SystemUnreachable)
