@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, settings
 from support.debian import PROGRAMS, fetch
 from support.fake_azure import FakeAzure, running_azure
 from support.freeradius import RADIUSServer, running_freeradius
+from support.gcp import FakeGCP, build_google_environment, running_gcp
 from support.mariadb import MariaDB, running_mariadb
 from support.postgres import Postgres, running_postgres
 from support.process_tracker import ProcessTracker
@@ -101,6 +102,12 @@ def azure(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeAzure]:
         yield fake
 
 
+@pytest.fixture
+def gcp(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeGCP]:
+    with running_gcp(monkeypatch) as fake:
+        yield fake
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _no_real_clouds() -> Iterator[None]:
     """Point login and metadata endpoints at a reserved port that refuses connections, for tests without a fake."""
@@ -109,6 +116,8 @@ def _no_real_clouds() -> Iterator[None]:
         address = f"127.0.0.1:{reserved.getsockname()[1]}"
         patch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", f"http://{address}")
         patch.setenv("AZURE_AUTHORITY_HOST", address)
+        for name, value in build_google_environment(address).items():
+            patch.setenv(name, value)
         yield
 
 

@@ -18,6 +18,7 @@ from strongroom_node.config.sources import read_variable
 _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
     "awskms": {"kms_key_id": "AWSKMS_SEAL_KEY_ID"},
     "azurekeyvault": {"vault_name": "AZUREKEYVAULT_VAULT_NAME", "key_name": "AZUREKEYVAULT_KEY_NAME"},
+    "gcpckms": {"key_ring": "GCPCKMS_SEAL_KEY_RING", "crypto_key": "GCPCKMS_SEAL_CRYPTO_KEY"},
     "transit": {
         "address": "ADDR",
         "token": "TOKEN",
@@ -49,6 +50,7 @@ _FOREIGN: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "environment": ("AZURE_ENVIRONMENT",),
         "resource": ("AZURE_AD_RESOURCE",),
     },
+    "gcpckms": {"credentials": ("GOOGLE_CREDENTIALS",), "project": ("GOOGLE_PROJECT",), "region": ("GOOGLE_REGION",)},
 }
 """Maps each setting to the provider's own variables; the first one that is set wins."""
 

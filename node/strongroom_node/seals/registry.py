@@ -14,12 +14,13 @@ ENTRY_POINT_GROUP: Final = "strongroom.seals"
 BUILTIN: Final = {
     "awskms": "strongroom_node.seals.awskms",
     "azurekeyvault": "strongroom_node.seals.azurekeyvault",
+    "gcpckms": "strongroom_node.seals.gcpckms",
     "shamir": "strongroom_node.seals.shamir",
     "static": "strongroom_node.seals.static",
     "transit": "strongroom_node.seals.transit",
 }
 
-UNSUPPORTED_TYPES: Final = frozenset({"alicloudkms", "gcpckms", "kmip", "ocikms", "pkcs11"})
+UNSUPPORTED_TYPES: Final = frozenset({"alicloudkms", "kmip", "ocikms", "pkcs11"})
 """Seal types of Vault and OpenBao that this version does not support."""
 
 

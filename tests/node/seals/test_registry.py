@@ -27,7 +27,7 @@ def test_kinds_and_who_holds_what():
 @pytest.mark.parametrize(
     ("kind", "settings", "message"),
     [
-        ("gcpckms", {}, "'gcpckms' is not supported by this version yet; available: awskms, "),
+        ("ocikms", {}, "'ocikms' is not supported by this version yet; available: awskms, "),
         ("nonsense", {}, "'nonsense' is unknown"),
         ("static", {}, 'seal "static": current_key_id is required'),
         ("transit", {}, 'seal "transit": address is required'),

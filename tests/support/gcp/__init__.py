@@ -7,7 +7,7 @@
 A service is a class whose methods are marked with `@handles(METHOD_ID)`; `FakeGCP.add_service` registers it.
 """
 
-from support.gcp.cloud import FakeGCP, running_gcp
+from support.gcp.cloud import FakeGCP, build_google_environment, running_gcp
 from support.gcp.discovery import PROJECT, build_error, handles
 
-__all__ = ["PROJECT", "FakeGCP", "build_error", "handles", "running_gcp"]
+__all__ = ["PROJECT", "FakeGCP", "build_error", "build_google_environment", "handles", "running_gcp"]

@@ -23,6 +23,20 @@ def _build_oauth_error(code, description):
     return CloudResponse(400, {"error": code, "error_description": description})
 
 
+def build_google_environment(host):
+    """Return the variables that hide the machine's own credentials, and move the metadata server to `host`."""
+    if (metadata := sys.modules.get("google.auth.compute_engine._metadata")) is not None:
+        metadata._GCE_METADATA_HOST = host  # the library reads its variable only once, at import
+    return {
+        **dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_ROOT"), host),
+        "GCE_METADATA_IP": f"{host}/computeMetadata",  # the library probes this URL; other fakes share the root
+        **dict.fromkeys(("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CREDENTIALS"), ""),
+        "GCE_METADATA_MTLS_MODE": "none",
+        "GCE_METADATA_DETECT_RETRIES": "1",
+        "CLOUDSDK_CONFIG": "/nonexistent",
+    }
+
+
 class FakeGCP(FakeCloud):
     hosts = ("*.googleapis.com",)
     local_paths = ("/computeMetadata",)
@@ -49,16 +63,7 @@ class FakeGCP(FakeCloud):
         return build_error(status, message)
 
     def build_environment(self):
-        host = self.url.removeprefix("http://")
-        if (metadata := sys.modules.get("google.auth.compute_engine._metadata")) is not None:
-            metadata._GCE_METADATA_HOST = host  # the library reads its variable only once, at import
-        return {
-            **dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_ROOT"), host),
-            "GCE_METADATA_IP": f"{host}/computeMetadata",  # the library probes this URL; other fakes share the root
-            **dict.fromkeys(("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CREDENTIALS", "GOOGLE_CLOUD_KEYFILE_JSON"), ""),
-            "GCE_METADATA_MTLS_MODE": "none",
-            "CLOUDSDK_CONFIG": "/nonexistent",
-        }
+        return build_google_environment(self.url.removeprefix("http://"))
 
     def issue_token(self, account, scopes=(CLOUD_PLATFORM,), seconds=TOKEN_SECONDS):
         token = f"ya29.{secrets.token_hex(12)}"

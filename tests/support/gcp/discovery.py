@@ -16,7 +16,6 @@ from urllib.parse import unquote
 from support.fake_cloud import CloudRequest, CloudResponse
 
 PROJECT = "my-project"
-DOCUMENTS = Path(find_spec("googleapiclient").origin).parent / "discovery_cache" / "documents"
 
 _TYPES = {"string": str, "boolean": bool, "integer": int, "number": (int, float), "array": list, "object": dict}
 _FORMATS = {
@@ -85,9 +84,13 @@ class Call:
             _validate(body, self.method["response"], self.schemas, f"response of {self.method['id']}")
 
 
+def locate_documents():
+    return Path(find_spec("googleapiclient").origin).parent / "discovery_cache" / "documents"
+
+
 @cache
 def _load_document(name):
-    path = DOCUMENTS / f"{name}.json"
+    path = locate_documents() / f"{name}.json"
     if not path.exists():
         return None
     document = json.loads(path.read_bytes())

@@ -143,7 +143,7 @@ def convert_response(document: object, kind: type[T]) -> T:
 
 
 class GCPClient:
-    """Calls Google's APIs with the configured credentials. Its owner must close it.
+    """Calls Google's APIs with the configured credentials. Its owner must close it, if it `is_pooled`.
 
     `get_credentials` returns the current key, or None for the node's Application Default Credentials. Those need
     google-auth, and `require_host_identity` is called first.
@@ -154,8 +154,9 @@ class GCPClient:
         get_credentials: Callable[[], ServiceAccountKey | None],
         *,
         require_host_identity: Callable[[str], None],
+        is_pooled: bool = True,
     ) -> None:
-        self.rest = RESTClient("GCP", parse_error)
+        self.rest = RESTClient("GCP", parse_error, is_pooled=is_pooled)
         self._get_credentials = get_credentials
         self._require_host_identity = require_host_identity
         self._cached_tokens: tuple[ServiceAccountKey | None, TokenCache] | None = None
