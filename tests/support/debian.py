@@ -21,6 +21,7 @@ PROGRAMS = {
     "slapd": ("slapd", "usr/sbin/slapd"),
     "freeradius": ("freeradius", "usr/sbin/freeradius"),
     "postgres": ("postgresql", "usr/lib/postgresql/*/bin/postgres"),
+    "softhsm2": ("softhsm2", "usr/bin/softhsm2-util"),
     "pgbouncer": ("pgbouncer", "usr/sbin/pgbouncer"),
     "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
     "haproxy": ("haproxy", "usr/sbin/haproxy"),

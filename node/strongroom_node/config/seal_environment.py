@@ -15,10 +15,14 @@ from typing import Final
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.sources import read_variable
 
+_HSM_SETTINGS: Final = (
+    "lib slot token_label pin key_label key_id mechanism generate_key force_rw_session rsa_oaep_hash hmac_key_label"
+)
 _NAMED: Final[Mapping[str, Mapping[str, str]]] = {
     "awskms": {"kms_key_id": "AWSKMS_SEAL_KEY_ID"},
     "azurekeyvault": {"vault_name": "AZUREKEYVAULT_VAULT_NAME", "key_name": "AZUREKEYVAULT_KEY_NAME"},
     "gcpckms": {"key_ring": "GCPCKMS_SEAL_KEY_RING", "crypto_key": "GCPCKMS_SEAL_CRYPTO_KEY"},
+    "pkcs11": {name: f"HSM_{name.upper()}" for name in _HSM_SETTINGS.split()},
     "transit": {
         "address": "ADDR",
         "token": "TOKEN",

@@ -15,12 +15,13 @@ BUILTIN: Final = {
     "awskms": "strongroom_node.seals.awskms",
     "azurekeyvault": "strongroom_node.seals.azurekeyvault",
     "gcpckms": "strongroom_node.seals.gcpckms",
+    "pkcs11": "strongroom_node.seals.pkcs11",
     "shamir": "strongroom_node.seals.shamir",
     "static": "strongroom_node.seals.static",
     "transit": "strongroom_node.seals.transit",
 }
 
-UNSUPPORTED_TYPES: Final = frozenset({"alicloudkms", "kmip", "ocikms", "pkcs11"})
+UNSUPPORTED_TYPES: Final = frozenset({"alicloudkms", "kmip", "ocikms"})
 """Seal types of Vault and OpenBao that this version does not support."""
 
 

@@ -1,0 +1,165 @@
+"""The `pkcs11` seal against SoftHSM."""
+
+import asyncio
+import secrets
+import subprocess
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+
+import pkcs11
+import pytest
+from support.cluster import PATIENT, running_cluster
+from support.debian import package
+from support.seal_suite import KEY, SealSuite
+
+from strongroom_node.seals.pkcs11 import keys
+from strongroom_node.seals.registry import create_seal
+from strongroom_storage.seal.errors import SealRefused, SealUnavailable
+
+pytestmark = pytest.mark.interop
+
+PIN = "marked-pin"
+
+
+@dataclass
+class SoftHSM:
+    library: str
+    home: Path
+
+    def open(self):
+        return pkcs11.lib(self.library).get_token(token_label="seal").open(rw=True, user_pin=PIN)
+
+    def add_key(self, mechanism="aes", **options):
+        label = secrets.token_hex(4)
+        with self.open() as session:
+            if "OAEP" in mechanism:
+                session.generate_keypair(pkcs11.KeyType.RSA, 2048, label=label, store=True, **options)
+            else:
+                session.generate_key(pkcs11.KeyType.AES, 256, label=label, store=True, **options)
+        return label
+
+    def create_seal(self, **settings):
+        defaults = {"lib": self.library, "token_label": "seal", "pin": PIN, "rsa_oaep_hash": "sha1"}
+        return create_seal("pkcs11", defaults | settings)
+
+
+@pytest.fixture
+def hsm(tmp_path, monkeypatch):
+    unpacked = package("softhsm2")
+    library = str(unpacked.path("/usr/lib/softhsm/libsofthsm2.so"))
+    (tmp_path / "tokens").mkdir()
+    (tmp_path / "softhsm2.conf").write_text(f"directories.tokendir = {tmp_path}/tokens\nlog.level = ERROR\n")
+    monkeypatch.setenv("SOFTHSM2_CONF", str(tmp_path / "softhsm2.conf"))
+    command = [unpacked.program, "--module", library, "--init-token", "--free", "--label", "seal"]
+    subprocess.run([*command, "--pin", PIN, "--so-pin", "officer"], check=True, capture_output=True)
+    yield SoftHSM(library, tmp_path)
+    pkcs11.unload(library)
+
+
+class TestPKCS11(SealSuite):
+    @pytest.fixture(params=["CKM_AES_GCM", "0x1085", "4226", "CKM_RSA_PKCS_OAEP"])
+    def create(self, hsm, request):
+        return lambda **more: hsm.create_seal(key_label=hsm.add_key(request.param), mechanism=request.param, **more)
+
+    @pytest.fixture
+    def seal(self, create):
+        return create()
+
+    @pytest.fixture
+    def stranger(self, hsm, create):
+        """A seal whose key is deleted after use, as if it were in another token."""
+        other = create()
+        wrap = other.wrap
+
+        async def wrap_and_delete(key):
+            blob = await wrap(key)
+            with hsm.open() as session:
+                for entry in list(session.get_objects({pkcs11.Attribute.LABEL: repr(other).split("'")[1]})):
+                    entry.destroy()
+            return blob
+
+        other.wrap = wrap_and_delete
+        return other
+
+    @pytest.fixture
+    def away(self, create):
+        return create(token_label="absent")
+
+    @pytest.fixture
+    def rotate(self, create):
+        async def rotate_key():
+            return create()
+
+        return rotate_key
+
+
+async def test_the_key_s_type_selects_the_mechanism_and_an_id_selects_the_key(hsm):
+    slot = pkcs11.lib(hsm.library).get_token(token_label="seal").slot.slot_id
+    for number, mechanism in enumerate(("aes", "OAEP"), 1):
+        hsm.add_key(mechanism, id=bytes([number]))
+        seal = hsm.create_seal(token_label="", slot=hex(slot), key_id=f"0x{number}")
+        assert (await seal.unwrap(await seal.wrap(KEY))).reveal() == KEY
+
+
+async def test_a_missing_key_and_an_unsupported_hash_name_their_settings(hsm):
+    with pytest.raises(SealRefused, match="key_label"):
+        await hsm.create_seal(key_label="absent").wrap(KEY)
+    with pytest.raises(SealRefused, match="rsa_oaep_hash"):
+        await hsm.create_seal(key_label=hsm.add_key("OAEP"), rsa_oaep_hash="sha256").wrap(KEY)
+
+
+async def test_a_rejected_pin_is_not_sent_again(hsm):
+    seal = hsm.create_seal(key_label=hsm.add_key(), pin="other-pin")
+    assert "PinIncorrect" in (await seal.health()).reason
+    with hsm.open() as session:
+        session.set_pin(PIN, "other-pin")
+    reason = (await seal.health()).reason
+    assert "PinIncorrect" in reason
+    assert "other-pin" not in reason + repr(seal)
+
+
+async def test_the_seal_recovers_when_the_token_returns(hsm):
+    seal = hsm.create_seal(key_label=hsm.add_key())
+    blob = await seal.wrap(KEY)
+    (token,) = (hsm.home / "tokens").iterdir()
+    pkcs11.lib(hsm.library).finalize()
+    removed = token.rename(hsm.home / "removed")
+    with pytest.raises(SealUnavailable):
+        await seal.unwrap(blob)
+    removed.rename(token)
+    assert (await seal.unwrap(blob)).reveal() == KEY
+
+
+async def test_a_hung_library_times_out(hsm, monkeypatch):
+    seal, release = hsm.create_seal(key_label=hsm.add_key()), threading.Event()
+    blob = await seal.wrap(KEY)
+    with monkeypatch.context() as patched:
+        patched.setattr(keys, "CALL_TIMEOUT_SECONDS", 0.05)
+        patched.setattr(keys, "_decrypt", lambda *_: release.wait())
+        errors = await asyncio.gather(seal.unwrap(blob), seal.unwrap(blob), return_exceptions=True)
+    release.set()
+    assert [type(error) for error in errors] == [SealUnavailable, SealUnavailable]
+    assert (await seal.unwrap(blob)).reveal() == KEY
+
+
+def test_three_nodes_unseal_with_a_generated_key_after_a_restart(hsm, tmp_path):
+    stanza = f"""seal "pkcs11" {{{{
+        lib            = "{hsm.library}"
+        token_label    = "seal"
+        key_label      = "strongroom"
+        hmac_key_label = "strongroom-hmac"
+        generate_key   = "true"
+    }}}}
+    """
+    with running_cluster(tmp_path, seal=stanza, environment={**PATIENT, "VAULT_HSM_PIN": PIN}) as cluster:
+        for node in cluster:
+            cluster.kill(node)
+        for node in cluster:
+            cluster.start(node)
+        status = cluster.leader().ask("GET", "sys/seal-status").body
+        assert (status["type"], status["sealed"]) == ("pkcs11", False)
+        assert all("hmac_key_label" in node.log and PIN not in node.log for node in cluster)
+    pkcs11.unload(hsm.library)
+    with hsm.open() as session:
+        assert {key[pkcs11.Attribute.EXTRACTABLE] for key in session.get_objects()} == {False}

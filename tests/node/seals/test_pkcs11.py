@@ -1,0 +1,46 @@
+"""The stanza of the `pkcs11` seal. `tests/interop/test_seal_pkcs11.py` tests the seal against SoftHSM."""
+
+import pytest
+
+from strongroom_node.seals import pkcs11
+from strongroom_node.seals.pkcs11.settings import KeyReference
+from strongroom_storage.seal.errors import SealConfigInvalid
+
+SETTINGS = {"lib": "/nonexistent/libhsm.so", "slot": "0", "pin": "marked-pin", "key_label": "seal"}
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("lib", ""),
+        ("slot", ""),
+        ("slot", "first"),
+        ("pin", ""),
+        ("key_label", ""),
+        ("key_id", "xyz"),
+        ("mechanism", "0x0001"),
+        ("mechanism", "CKM_DES_CBC"),
+        ("rsa_oaep_hash", "md5"),
+        ("rsa_oaep_label", "label"),
+        ("generate_key", "maybe"),
+    ],
+)
+def test_an_invalid_setting_is_named(name, value):
+    with pytest.raises(SealConfigInvalid, match=name):
+        pkcs11.create_seal(SETTINGS | {name: value})
+
+
+def test_a_missing_extra_is_named(monkeypatch):
+    monkeypatch.setattr(pkcs11, "find_spec", lambda _name: None)
+    with pytest.raises(SealConfigInvalid, match=r"strongroom\[pkcs11\]"):
+        pkcs11.create_seal(SETTINGS)
+
+
+async def test_a_missing_library_is_reported_without_its_path():
+    reason = (await pkcs11.create_seal(SETTINGS).health()).reason
+    assert "lib cannot be loaded" in reason
+    assert "nonexistent" not in reason
+
+
+def test_the_stored_key_reference_keeps_its_format():
+    assert KeyReference.decode("1087:sha256:0a:a:b") == KeyReference("a:b", b"\n", 0x1087, "sha256")
