@@ -14,8 +14,8 @@ def build_policy(rules):
 
 async def create_token(node, rules, extra=""):
     name = f"policy{len((await node.ask('list', 'sys/policies/acl')).data['keys'])}"
-    await node.policy(name, build_policy(rules) + "\n" + extra)
-    return await node.token(name)
+    await node.ask("update", f"sys/policies/acl/{name}", policy=build_policy(rules) + "\n" + extra)
+    return (await node.ask("update", "auth/token/create", policies=[name], no_default_policy=True)).auth.client_token
 
 
 def build_api_path(prefix, path):

@@ -90,6 +90,9 @@ class System:
     def max_lease_ttl(self) -> float:
         return 2764800.0
 
+    def undo_window(self) -> float:
+        return 0.0
+
     def run_blocking(self, work: Callable[..., Any], *args: Any) -> Awaitable[Any]:
         self.blocking_calls += 1
         return asyncio.get_running_loop().run_in_executor(None, work, *args)

@@ -59,6 +59,8 @@ SUDO: Final = (
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/{}",
     "sys/storage/raft/snapshot-auto/status/{}",
+    "sys/trash/mounts/{*}",
+    "sys/undo/snapshot",
 )
 
 

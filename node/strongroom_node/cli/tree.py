@@ -65,6 +65,7 @@ _KV = CommandGroup(
         "put": _make_leaf("kv:PUT", "Sets or updates data"),
         "rollback": _make_leaf("kv_versions:ROLLBACK", "Rolls back to an earlier version of data"),
         "undelete": _make_leaf("kv_versions:UNDELETE", "Restores deleted versions"),
+        "undo": _make_leaf("kv_undo:UNDO", "Returns secrets to their state at an earlier time"),
     },
 )
 _LEASE = CommandGroup(
@@ -191,6 +192,7 @@ _SECRETS = CommandGroup(
         "enable": _make_leaf("secrets:ENABLE", "Enables a secrets engine"),
         "list": _make_leaf("secrets:LIST", "Lists enabled secrets engines"),
         "move": _make_leaf("secrets:MOVE", "Moves a secrets engine to a new path"),
+        "restore": _make_leaf("secrets_restore:RESTORE", "Restores a disabled secrets engine"),
         "tune": _make_leaf("secrets:TUNE", "Tunes a secrets engine configuration"),
     },
 )

@@ -115,6 +115,8 @@ class ServerConfig:
     """Directories allowed for file audit devices enabled through the API; empty selects the built-in list."""
     snapshot_dirs: tuple[str, ...] = setting(values.read_strings, ())
     """Directories allowed for automated snapshots, in addition to `snapshots` in the storage directory."""
+    undo_window: float = setting(values.read_duration, 0.0)
+    """How long `secrets disable` and `kv metadata delete` can be undone; 0 makes them final."""
     unsafe_cross_namespace_identity: bool = setting(values.read_boolean, default=False)
     unsafe_relative_paths: bool = setting(values.read_boolean, default=False)
     allow_unauthenticated_workflows: bool = setting(values.read_boolean, default=False)

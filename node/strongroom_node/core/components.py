@@ -157,6 +157,7 @@ def _build_services(
         long_work=ThreadPool("long", ENGINE_THREADS),
         login_work=ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count),
         api_address=config.api_addr.rstrip("/"),
+        undo_window=config.undo_window,
         intents=intents,
         tasks=tasks,
         connections=ExternalSystems(metrics, now),

@@ -34,3 +34,4 @@ class CoreConfig:
     folder: Path | None = None
     """The node's data directory; None if it stores no files."""
     tracks_usage: bool = True
+    undo_window: float = 0.0

@@ -65,9 +65,9 @@ class LeasedSecrets:
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
         """Run an engine's task and return its next due time, or None. Raises SystemUnreachable for a tainted mount."""
         mount = self._mounts.get_by_accessor(accessor)
-        if mount is None:
+        if mount is None and not self._mounts.trash.contains(accessor):
             return None
-        if mount.tainted:
+        if mount is None or mount.tainted:  # a restored mount needs its tasks
             raise SystemUnreachable("the mount is being disabled or moved")  # causes an early retry
         route = self._router.get_route(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)

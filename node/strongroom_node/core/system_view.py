@@ -39,6 +39,7 @@ class EngineServices:
     long_work: ThreadPool
     login_work: ThreadPool
     api_address: str
+    undo_window: float
     intents: IntentStore
     tasks: TaskStore
     connections: ExternalSystems
@@ -65,6 +66,10 @@ class MountSystemView:
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
         return self._services.mounts.get_mount_ttl_limits(self._mount).max
+
+    def undo_window(self) -> float:
+        """Return the server's `undo_window` in seconds."""
+        return self._services.undo_window
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""

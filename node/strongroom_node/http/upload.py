@@ -10,7 +10,12 @@ from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import RequestHead
 
 UPLOAD_PATHS: Final = frozenset(
-    {"/v1/sys/storage/raft/snapshot", "/v1/sys/storage/raft/snapshot-force", "/v1/sys/storage/raft/snapshot-verify"}
+    {
+        "/v1/sys/storage/raft/snapshot",
+        "/v1/sys/storage/raft/snapshot-force",
+        "/v1/sys/storage/raft/snapshot-verify",
+        "/v1/sys/undo/snapshot",
+    }
 )
 """The paths that accept a body of any size. Only these exact spellings qualify; others have the normal size limit."""
 

@@ -99,7 +99,7 @@ class EngineType:
     """Called when a token of the auth method is renewed; may reject the renewal."""
     prepare: Callable[[Mount], None] | None = None
     """Validates the options of a mount when it is enabled or tuned."""
-    periodic: Callable[[Any], Awaitable[None]] | None = None
+    periodic: Callable[[Any], Awaitable[float | None]] | None = None
     """Awaited about once a minute on the active node, to process what an index in the store marks as due.
 
     It may be canceled after 30 seconds, and resumes in the next round.

@@ -37,6 +37,9 @@ class SystemView(Protocol):
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
 
+    def undo_window(self) -> float:
+        """Return for how many seconds removed data must stay restorable; 0 if removal is final."""
+
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run milliseconds of work, such as signing, in a thread. Raises Unavailable if the queue is full."""
 

@@ -156,6 +156,7 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         retry_join=build_join_targets(raft),
         joins_as_non_voter=raft is not None and raft.retry_join_as_non_voter,
         snapshot_dirs=config.snapshot_dirs,
+        undo_window=config.undo_window,
         folder=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
     )

@@ -50,7 +50,7 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
 
 
 async def disable_mount(engine: "SystemEngine", request: Request) -> None:
-    """Revoke a mount's leases, delete its data and unmount it."""
+    """Revoke a mount's leases and unmount it. Its data is deleted, or moved to the trash."""
     path = request.get("path") + "/"
     if path in PROTECTED_PATHS:
         raise BadRequest(f'cannot unmount "{path}"')
@@ -59,7 +59,7 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
         # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
     if mount is not None:
-        await engine.core.moves.disable(mount)
+        await engine.core.moves.disable(mount, engine.parts.config.undo_window)
 
 
 def _find_tunable_mount(parts: Components, path: str) -> Mount:

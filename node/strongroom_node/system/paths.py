@@ -38,6 +38,9 @@ from strongroom_node.system import (
     settings,
     snapshots,
     tools,
+    trash,
+    undo,
+    undo_snapshot,
     watch,
     wrapping,
 )
@@ -54,6 +57,9 @@ PATHS: tuple[Path, ...] = (
     *explain.PATHS,
     *search.PATHS,
     *move.PATHS,
+    *trash.PATHS,
+    *undo.PATHS,
+    *undo_snapshot.PATHS,
     *leases.PATHS,
     *lease_owners.PATHS,
     *wrapping.PATHS,
@@ -91,5 +97,6 @@ def declare_system_type(parts: Components, core: "Core | None") -> EngineType:
         summary="Endpoints for control, policy and debugging.",
         make=lambda context: SystemEngine(context, parts, core),
         paths=PATHS,
+        periodic=trash.erase_expired_mounts,
         built_in_mount_only=True,
     )

@@ -16,9 +16,10 @@ from typing import Final
 import msgspec
 
 from strongroom_node.ha.snapshots.verdict import FailureReason, VerificationFailed
-from strongroom_node.ha.snapshots.verifier import KeyRequest, KeyResponse, VerifierMessage, encode_line
+from strongroom_node.ha.snapshots.verifier import KeyRequest, KeyResponse, VerifierMessage, VerifierTask, encode_line
 from strongroom_node.server import hardening
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
+from strongroom_node.verification.export import export_secrets
 from strongroom_storage.errors import RootKeyInvalid
 
 _NICENESS: Final = 5  # the node's requests come first
@@ -43,7 +44,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRoot
 
 
 def main(scratch: Path, spare_bytes: int) -> None:
-    """Verify the archive on standard input, and send the verdict to the node."""
+    """Verify the archive on standard input or export from it, and send the verdict to the node."""
     hardening.disable_core_dumps()
     hardening.exit_with_parent()
     os.nice(_NICENESS)
@@ -51,7 +52,14 @@ def main(scratch: Path, spare_bytes: int) -> None:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # a log line must not end up among the messages
         unwrap = partial(_request_root_key, channel, scratch)
         options = VerificationOptions(scratch=scratch, spare_bytes=spare_bytes, unwrap=unwrap)
-        channel.write(encode_line(VerifierMessage(verdict=verify_snapshot(sys.stdin.buffer, options))))
+        query = msgspec.json.decode(channel.readline(), type=VerifierTask).export
+        if query is None:
+            verdict = verify_snapshot(sys.stdin.buffer, options)
+        else:
+            verdict = export_secrets(
+                sys.stdin.buffer, options, query, lambda part: channel.write(encode_line(VerifierMessage(part=part)))
+            )
+        channel.write(encode_line(VerifierMessage(verdict=verdict)))
 
 
 if __name__ == "__main__":

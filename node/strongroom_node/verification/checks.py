@@ -61,9 +61,9 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
         with open_scratch_store(options.scratch, options.spare_bytes) as store:
             contents = store.load(archive, lambda done: options.on_progress("Reading", done / size))
             verdict.index = contents.index
-            _unseal(store.barrier, contents, options.unwrap)
+            unseal_snapshot(store.barrier, contents, options.unwrap)
             _decrypt_records(store, verdict, options.on_progress)
-            mounts = _load_mounts(store.barrier)
+            mounts = load_mounts(store.barrier)
             _check_secrets(store, mounts, verdict, options.on_progress)
             _check_mount_types(mounts, verdict)
             if options.boot:
@@ -73,7 +73,7 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
     return verdict
 
 
-def _unseal(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:
+def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:
     """Unseal the scratch store, and authenticate the checksums with its root key."""
     stored = _read_stored_root_key(barrier)
     try:
@@ -118,7 +118,7 @@ def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callabl
         raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, message)
 
 
-def _load_mounts(barrier: Barrier) -> list[Mount]:
+def load_mounts(barrier: Barrier) -> list[Mount]:
     """Return the mounts, except those that were being disabled, whose data is partly deleted."""
     try:
         return [mount for mount in MountTable(barrier, TTLLimits(0, 0)).all().values() if not mount.tainted]

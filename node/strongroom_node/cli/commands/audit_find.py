@@ -1,16 +1,15 @@
 """`audit find`."""
 
-from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from strongroom_client.durations import SECOND, parse_duration
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.times import parse_time_flag
 
 PAGE_ENTRIES: Final = 1000
 """The server's maximum per node and response."""
@@ -20,8 +19,8 @@ def _find_entries(context: Context) -> int:
     flags, limit = context.flags, context.flags.get_int("limit")
     body = {
         "path": context.arguments[0],
-        "from": _parse_time(context, "from"),
-        "to": _parse_time(context, "to"),
+        "from": parse_time_flag(flags, "from"),
+        "to": parse_time_flag(flags, "to"),
         "device": flags.get_string("device"),
         "limit": min(limit or PAGE_ENTRIES, PAGE_ENTRIES),
     }
@@ -33,19 +32,6 @@ def _find_entries(context: Context) -> int:
         if is_truncated:
             context.streams.print_stderr(f"Stopped after {limit} entries. Use -limit=0 to see all.")
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
-
-
-def _parse_time(context: Context, name: str) -> str:
-    """Convert a flag to RFC 3339. It holds a duration before now, or a time that is local unless it has a zone."""
-    text = context.flags.get_string(name)
-    if not text:
-        return ""
-    try:
-        if ":" in text or text.count("-") == 2:
-            return datetime.fromisoformat(text).astimezone(UTC).isoformat()
-        return (datetime.now(UTC) - timedelta(seconds=parse_duration(text) / SECOND)).isoformat()
-    except (ValueError, OverflowError):
-        raise UsageFailed(f"-{name} must be a duration such as 24h, or a time such as 2030-01-02T15:04:05Z") from None
 
 
 def _fetch_entries(

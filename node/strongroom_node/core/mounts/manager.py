@@ -8,9 +8,9 @@ import msgspec
 import structlog
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
-from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX
 
 STATUSES_MAX = 100
 """The number of recent moves whose status is kept in memory."""
@@ -35,21 +35,24 @@ class MountManager:
         await self._parts.mounts.replace(before, after)
         self._parts.router.refresh()
 
-    async def disable(self, mount: Mount) -> None:
-        """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure."""
+    async def disable(self, mount: Mount, undo_seconds: float = 0.0) -> None:
+        """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure.
+
+        With `undo_seconds`, the data stays in the trash for that long.
+        """
         parts = self._parts
         tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
         if mount.is_auth:
             await parts.identity.delete_mount_aliases(mount.accessor)
             parts.lockout.delete_for_mount(mount.accessor)
-        view = parts.barrier.view(mount.storage_prefix)
-        gone = False
-        while not gone:
-            with view.transaction() as tx:
-                gone = tx.delete_tree("") < DELETE_TREE_KEYS_MAX
-            await tx.commit()
-        await parts.mounts.remove(tainted)
+        if undo_seconds > 0:
+            now, untainted = parts.now(), msgspec.structs.replace(mount, tainted=False)
+            entry = TrashedMount(mount=untainted, disabled=now, expires=now + undo_seconds)
+            await parts.mounts.move_to_trash(tainted, entry)
+        else:
+            await erase_mount_data(parts.barrier.view(mount.storage_prefix))
+            await parts.mounts.remove(tainted)
         parts.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from strongroom_node.core.mounts.trash import MountTrash, TrashedMount
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.tokens.ttl import TTLLimits
@@ -54,6 +55,7 @@ class MountTable:
         self._barrier = barrier
         self._view = barrier.view("core/")
         self.limits_usual = limits_usual
+        self.trash = MountTrash(barrier.view)
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
         self._known: dict[str, dict[str, Known[Mount]]] = {prefix: {} for prefix in _FOLDERS}
@@ -112,10 +114,13 @@ class MountTable:
         in use.
         """
         with self._view.transaction() as tx:
-            if tx.get_checked(_build_storage_key(before), _decode_mount) != before:
-                raise BadRequest(f'the mount "{before.path}" was modified concurrently; check it and retry')
+            self._require_unchanged(tx, before)
             self._put(tx, after)
         await tx.commit()
+
+    def _require_unchanged(self, tx: Transaction, mount: Mount) -> None:
+        if tx.get_checked(_build_storage_key(mount), _decode_mount) != mount:
+            raise BadRequest(f'the mount "{mount.path}" was modified concurrently; check it and retry')
 
     def _put(self, tx: Transaction, mount: Mount) -> None:
         """Write an entry, checking its path against both applied and in-flight mounts."""
@@ -130,6 +135,21 @@ class MountTable:
         """Delete the entry of a mount whose storage and leases have already been removed."""
         with self._view.transaction() as tx:
             tx.delete(_build_storage_key(mount))
+        await tx.commit()
+
+    async def move_to_trash(self, tainted: Mount, entry: TrashedMount) -> None:
+        """Replace the entry of a mount without leases by one in the trash. Raises BadRequest if it has changed."""
+        with self._view.transaction() as tx:
+            self._require_unchanged(tx, tainted)
+            tx.delete(_build_storage_key(tainted))
+            self.trash.put(tx, entry)
+        await tx.commit()
+
+    async def restore(self, entry: TrashedMount, mount: Mount) -> None:
+        """Replace an entry in the trash by `mount`. Raises BadRequest if its path is in use or the entry is gone."""
+        with self._view.transaction() as tx:
+            self.trash.take(tx, entry)
+            self._put(tx, mount)
         await tx.commit()
 
     def check_free(self, path: str) -> None:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.engines.kv import config, data, metadata, subkeys, v1, versions
+from strongroom_node.engines.kv import config, data, metadata, subkeys, trash, v1, versions
 from strongroom_node.engines.kv.engine import KVEngine, is_versioned
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -32,6 +32,7 @@ ENGINE = EngineType(
     make=KVEngine,
     paths_for=_select_paths,
     prepare=_validate_mount,
+    periodic=trash.purge_expired,
     help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
     "can be read, deleted, undeleted and destroyed individually.",
 )

@@ -97,10 +97,11 @@ def add_and_trim_versions(
     secret: SecretMetadata | None,
     body: bytes,
     author: Author,
+    origin: tuple[int, int] | None = None,
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`."""
     now = engine.now()
-    after, trimmed = record.add_version(config, secret or new_secret(now), now, author)
+    after, trimmed = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(after, number) for number in trimmed]
     store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys)
     return after

@@ -20,7 +20,8 @@ from strongroom_node.engines.kv.engine import (
     secret_exists,
 )
 from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
-from strongroom_node.engines.kv.store import list_data_keys, load_config, load_secret, store_secret
+from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
+from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
@@ -121,14 +122,14 @@ def _build_write_response(changes: dict[str, Any], required_by_mount: bool) -> R
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:
-    """Delete the secret's record and the data of all its versions."""
+    """Delete the secret's record and the data of all its versions, or move them to the trash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return None
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            store_secret(engine, tx, path, None, erased_keys=list_data_keys(secret))
+            remove_secret(engine, tx, path, secret)
     await tx.commit()
     return None
 

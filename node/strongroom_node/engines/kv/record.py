@@ -18,10 +18,12 @@ VERSIONS_DEFAULT: Final = 10
 VERSIONS_MAX: Final = 10_000
 """The largest `max_versions`: a secret's record lists all its versions, and a record must stay below 1 MiB."""
 AUTHORS_MAX: Final = 500
-"""Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 32 bytes."""
+"""Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 40 bytes."""
+GAPS_MAX: Final = 100
+"""Maximum gaps stored per secret, at 22 bytes each. Undo cannot go back past the ones that were dropped."""
 
 
-# These three structs are encoded as arrays, without field names: add new fields last, with a default.
+# These structs are encoded as arrays, without field names: add new fields last, with a default.
 
 
 class Config(msgspec.Struct, frozen=True, array_like=True):
@@ -35,7 +37,8 @@ class Config(msgspec.Struct, frozen=True, array_like=True):
 class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One version: when it was created, when it is or will be deleted (0: never), whether its data are destroyed.
 
-    `created_by` and `deleted_by` are keys of `SecretMetadata.authors`, 0 if unknown.
+    `created_by` and `deleted_by` are keys of `SecretMetadata.authors`, 0 if unknown. `destroyed_at` is 0 if unknown
+    too. If undo wrote the version, `origin` is the number and creation time of the version that first had its data.
     """
 
     created: int
@@ -43,6 +46,8 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     destroyed: bool = False
     created_by: int = 0
     deleted_by: int = 0
+    destroyed_at: int = 0
+    origin: tuple[int, int] | None = None
 
     def is_deleted(self, now: int) -> bool:
         """Check whether the deletion time has passed."""
@@ -63,12 +68,22 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         }
 
 
+class Gap(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A past period in which a version was deleted, or in which the secret was in the trash if `number` is 0."""
+
+    number: int
+    start: int
+    end: int
+
+
 class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     """A secret's record. `versions` holds every number from `first_version` to `current` without a gap.
 
     `id` is part of the storage prefix of its data. `oldest` is Vault's `oldest_version`: 0 until the number of versions
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
     the entire record. An older node that rewrites the record drops the authors and all references to them.
+
+    `gaps` lets undo find a past state. They are complete for all times from `gaps_known_from` on.
     """
 
     id: str
@@ -83,6 +98,8 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     custom: dict[str, str] | None = None
     authors: dict[int, Author] = {}
     updated_by: int = 0
+    gaps: tuple[Gap, ...] = ()
+    gaps_known_from: int = 0
 
     @property
     def first_version(self) -> int:
@@ -147,10 +164,13 @@ def resolve_max_versions(config: Config, secret: SecretMetadata) -> int:
     return max(config.max_versions, secret.max_versions) or VERSIONS_DEFAULT
 
 
-def add_version(config: Config, secret: SecretMetadata, now: int, author: Author) -> tuple[SecretMetadata, range]:
+def add_version(
+    config: Config, secret: SecretMetadata, now: int, author: Author, origin: tuple[int, int] | None = None
+) -> tuple[SecretMetadata, range]:
     """Add a version. Return the new record, and the numbers of the versions that this trims."""
     authors, author_key = _intern_author(secret, author)
-    versions = (*secret.versions, SecretVersion(now, compute_deletion_time(config, secret, now), False, author_key))
+    deleted = compute_deletion_time(config, secret, now)
+    versions = (*secret.versions, SecretVersion(now, deleted, False, author_key, 0, 0, origin))
     current, oldest, max_versions = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
     first = current - len(versions) + 1
     trimmed = range(first, first)
@@ -188,12 +208,32 @@ def undelete_versions(
     def undelete(version: SecretVersion) -> SecretVersion:
         return version if version.destroyed else msgspec.structs.replace(version, deleted=deleted, deleted_by=0)
 
-    return _change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key)
+    gaps = [
+        Gap(number, version.deleted, now)
+        for number, version in enumerate(secret.versions, secret.first_version)
+        if number in numbers and version.is_deleted(now) and not version.destroyed
+    ]
+    return add_gaps(_change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key), gaps)
 
 
-def destroy_versions(secret: SecretMetadata, numbers: set[int]) -> SecretMetadata:
+def add_gaps(secret: SecretMetadata, new_gaps: list[Gap]) -> SecretMetadata:
+    """Record gaps that have just ended, and drop the oldest above GAPS_MAX."""
+    if not new_gaps:
+        return secret
+    gaps = (*secret.gaps, *new_gaps)
+    known_from = max((gap.end for gap in gaps[:-GAPS_MAX]), default=secret.gaps_known_from)
+    return msgspec.structs.replace(secret, gaps=gaps[-GAPS_MAX:], gaps_known_from=known_from)
+
+
+def destroy_versions(secret: SecretMetadata, numbers: set[int], now: int) -> SecretMetadata:
     """Mark versions as destroyed; the caller deletes their data. As in Vault, this records no author."""
-    return _change_versions(secret, numbers, lambda version: msgspec.structs.replace(version, destroyed=True))
+
+    def destroy(version: SecretVersion) -> SecretVersion:
+        if version.destroyed:
+            return version
+        return msgspec.structs.replace(version, destroyed=True, destroyed_at=now, origin=None)
+
+    return _change_versions(secret, numbers, destroy)
 
 
 def _change_versions(

@@ -79,7 +79,7 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
     path, numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
-        if secret is not None and (changed := record.destroy_versions(secret, numbers)) is not secret:
+        if secret is not None and (changed := record.destroy_versions(secret, numbers, engine.now())) is not secret:
             erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in numbers]
             store_secret(engine, tx, path, changed, erased_keys=erased_keys)
     await tx.commit()

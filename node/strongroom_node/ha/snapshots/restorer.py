@@ -116,7 +116,7 @@ class SnapshotRestorer:
         the archive is not a snapshot of this cluster, RequestTooLarge, or Unavailable, whose message states whether
         nothing changed or the outcome is unknown.
         """
-        self._require_active()
+        self.require_active()
         if self._is_busy:
             raise Unavailable("another snapshot is being restored; nothing was done")
         self._is_busy = True
@@ -144,7 +144,8 @@ class SnapshotRestorer:
         """Stop the worker thread."""
         self._worker.close()
 
-    def _require_active(self) -> None:
+    def require_active(self) -> None:
+        """Raise RedirectToActive or Unavailable on a standby: an upload cannot be forwarded."""
         log, own = self._store.log, self._store.settings.node_id
         if log.is_active:
             return

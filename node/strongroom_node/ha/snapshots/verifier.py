@@ -3,6 +3,8 @@
 The process gets the archive as its standard input, and exchanges JSON lines with the node over a socket pair. It sends
 the snapshot's wrapped root key, receives the unwrapped key, and sends its verdict. It has no access to the seal, and
 the root key is never in an argument, a variable or a file.
+
+For `kv undo -from`, the process sends the decrypted records of one KV folder instead of checking all records.
 """
 
 import asyncio
@@ -11,10 +13,10 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -35,6 +37,40 @@ _MESSAGE_BYTES_MAX: Final = 4 << 20  # the largest record, in base64
 # The node's environment may hold the seal's key or credentials, so only what the interpreter needs is passed on.
 _INHERITED_VARIABLES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
 _SHAMIR: Final = "shamir"
+
+
+class ExportQuery(Struct, frozen=True):
+    """A KV v2 secret or folder to export. The mount is found by its UUID, or else by its path."""
+
+    mount_uuid: str
+    mount_path: str
+    name: str
+
+
+class VerifierTask(Struct, frozen=True):
+    """The node's first message. Without a query, the task is to verify the snapshot."""
+
+    export: ExportQuery | None = None
+
+
+class ExportedPart(Struct, frozen=True, kw_only=True):
+    """A part of an export: the snapshot's time and whether it has the mount, or a record by mount-relative key."""
+
+    created: str = ""
+    has_mount: bool = True
+    key: str = ""
+    value: bytes = b""
+
+    def __repr__(self) -> str:
+        """Omit the value."""
+        return "<ExportedPart>"
+
+
+class ExportRequest(NamedTuple):
+    """What to export, and the callback for each part. If it raises, the export stops with that error."""
+
+    query: ExportQuery
+    on_part: Callable[[ExportedPart], None]
 
 
 class KeyRequest(Struct, frozen=True):
@@ -58,13 +94,14 @@ class KeyResponse(Struct, frozen=True, kw_only=True):
 
 
 class VerifierMessage(Struct, frozen=True, kw_only=True):
-    """A message from the process: at most one key request, and then the verdict."""
+    """A message from the process: at most one key request, the parts of an export, and then the verdict."""
 
     key_request: KeyRequest | None = None
     verdict: Verdict | None = None
+    part: ExportedPart | None = None
 
 
-def encode_line(message: VerifierMessage | KeyResponse) -> bytes:
+def encode_line(message: VerifierTask | VerifierMessage | KeyResponse) -> bytes:
     """Encode a message as one line."""
     return msgspec.json.encode(message) + b"\n"
 
@@ -91,14 +128,14 @@ class SnapshotVerifier:
         self._is_busy = False
         shutil.rmtree(self._scratch, ignore_errors=True)  # left by a crash
 
-    async def verify_file(self, descriptor: int) -> Verdict:
+    async def verify_file(self, descriptor: int, export: ExportRequest | None = None) -> Verdict:
         """Verify the archive that a file descriptor reads. Raises Unavailable during another verification."""
         if self._is_busy:
             raise Unavailable("another snapshot is being verified on this node; try again later")
         self._is_busy = True
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                return await self._run_process(descriptor)
+                return await self._run_process(descriptor, export)
         except (OSError, msgspec.DecodeError) as error:  # includes the timeout
             message = f"the verification process failed or timed out: {type(error).__name__}"
             return Verdict().with_failure(VerificationFailed(FailureReason.INTERRUPTED, message))
@@ -108,12 +145,12 @@ class SnapshotVerifier:
             finally:
                 self._is_busy = False
 
-    async def verify_upload(self, upload: Upload) -> Verdict:
+    async def verify_upload(self, upload: Upload, export: ExportRequest | None = None) -> Verdict:
         """Verify an archive while it is uploaded. Raises Unavailable, RequestTooLarge or the upload's error."""
         if self._is_busy:  # before the body is read
             raise Unavailable("another snapshot is being verified on this node; try again later")
         sender, receiver = socket.socketpair()
-        verifying = asyncio.create_task(self.verify_file(receiver.fileno()))
+        verifying = asyncio.create_task(self.verify_file(receiver.fileno(), export))
         verifying.add_done_callback(lambda _task: receiver.close())  # ends a send that nothing reads any more
         try:
             await _send_upload(upload, sender)
@@ -123,7 +160,7 @@ class SnapshotVerifier:
             verifying.cancel()
             await asyncio.gather(verifying, return_exceptions=True)
 
-    async def _run_process(self, archive: int) -> Verdict:
+    async def _run_process(self, archive: int, export: ExportRequest | None) -> Verdict:
         ours, theirs = socket.socketpair()
         with theirs:
             reader, writer = await asyncio.open_unix_connection(sock=ours, limit=_MESSAGE_BYTES_MAX)
@@ -133,12 +170,16 @@ class SnapshotVerifier:
                 writer.close()
                 raise
         try:
+            writer.write(encode_line(VerifierTask(None if export is None else export.query)))
             while line := await reader.readline():
                 message = msgspec.json.decode(line, type=VerifierMessage)
                 if message.verdict is not None:
                     return message.verdict
                 if message.key_request is not None:
                     writer.write(encode_line(await self._unwrap_key(message.key_request)))
+                if message.part is not None and export is not None:
+                    export.on_part(message.part)
+                    await asyncio.sleep(0)  # `readline` does not yield while lines are buffered
             raise ChildProcessError
         finally:
             process.kill()

@@ -1,0 +1,145 @@
+"""`kv undo`."""
+
+import json
+import os
+from typing import Any, Final
+
+from strongroom_client.errors import ClientError
+from strongroom_client.sync_client import DryRun, iter_chunks
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.kv_move import format_count
+from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import CountingReader, ProgressLine
+from strongroom_node.cli.times import parse_time_flag
+
+_FAILED: Final = "Error undoing changes"
+_ACTIONS: Final = {
+    "roll_back": "write version {version}{source} again, as version {new_version}",
+    "undelete": "undelete version {version}",
+    "delete": "delete version {version} (can be undeleted)",
+}
+
+
+def _undo_changes(context: Context) -> int:
+    flags, is_table = context.flags, context.format == "table"
+    fields = {"path": context.arguments[0], "to": parse_time_flag(flags, "to"), "partial": flags.get_bool("partial")}
+    if not fields["to"] and not flags.get_string("from"):
+        raise UsageFailed("Give a time with -to, a snapshot with -from, or both")
+    with ProgressLine(context.streams.stderr) as progress:
+        progress.show_bar("Planning", 0)
+        plan, warnings = _send_request(context, {**fields, "dry_run": True}, progress)
+    if is_table:
+        _print_plan(context, plan)
+    for warning in warnings:
+        context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
+    is_blocked = not fields["partial"] and bool(plan["problems"] or plan["remaining"])
+    is_applied = flags.get_bool("yes") and bool(plan["changes"]) and not is_blocked
+    result = _apply_plan(context, fields, plan) if is_applied else plan
+    if not is_table:
+        print_value(context, {**result, "applied": is_applied})
+    if is_blocked:
+        reason = "some secrets cannot return" if plan["problems"] else "the changes exceed one transaction"
+        raise CommandFailed(f"Nothing was changed, because {reason}. To change what can be changed, add -partial.")
+    if is_table:
+        context.streams.print_line(_format_conclusion(result, is_applied=is_applied))
+    return PENDING if plan["changes"] and not is_applied else OK
+
+
+def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
+    """Repeat the request until no change remains, and return the last response with the changes of all."""
+    changes: list[dict[str, Any]] = []
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            progress.show_bar("Undoing", len(changes) / (len(plan["changes"]) + plan["remaining"]))
+            result, _ = _send_request(context, fields, progress)
+            changes += result["changes"]
+            if not result["remaining"]:
+                return {**result, "changes": changes}
+
+
+def _send_request(context: Context, fields: dict[str, Any], progress: ProgressLine) -> tuple[dict[str, Any], list[str]]:
+    """Send one request, with the snapshot if there is one. Return the response's data and warnings."""
+    path = context.flags.get_string("from")
+    if not path:
+        response = context.call(_FAILED, "PUT", "sys/undo", fields)
+        return response.data(), response.json().get("warnings") or []
+    query = {name: "true" if value is True else value for name, value in fields.items() if value}
+    try:
+        with open(path, "rb") as file:  # noqa: PTH123
+            size = os.fstat(file.fileno()).st_size
+
+            def show_sent(sent: int) -> None:
+                progress.show_bar("Sending" if sent < size else "Sent, the server is reading", sent / max(size, 1))
+
+            upload: Any = CountingReader(file, show_sent)
+            client = context.create_client()
+            with client.open(
+                "PUT", "sys/undo/snapshot", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
+            ) as reply:
+                body = json.loads(b"".join(iter_chunks(lambda: reply.read(CHUNK_BYTES))))
+        return body["data"], body.get("warnings") or []
+    except DryRun:
+        raise
+    except ClientError as error:
+        raise CommandFailed(f"{_FAILED}: {error}") from error
+    except OSError as error:
+        raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
+    except (ValueError, KeyError, TypeError) as error:
+        raise CommandFailed(f"{_FAILED}: the server's response is invalid") from error
+
+
+def _print_plan(context: Context, plan: dict[str, Any]) -> None:
+    rows = [[change["path"], _describe_change(change)] for change in plan["changes"]]
+    rows += [[problem["path"], f"PROBLEM: {problem['message']}"] for problem in plan["problems"]]
+    if not rows:
+        return
+    context.streams.print_line(escape_controls(f"Plan: return {plan['path']} to {plan['to']}.") + "\n")
+    context.streams.print_table(("Path", "Change"), [list(map(escape_controls, row)) for row in sorted(rows)])
+    for count, noun in ((plan["remaining"], "change"), (plan["problem_count"] - len(plan["problems"]), "problem")):
+        if count:
+            context.streams.print_line(f"... and {format_count(count, 'more ' + noun)}")
+    context.streams.print_line("")
+
+
+def _describe_change(change: dict[str, Any]) -> str:
+    steps = [f"restore from the {change['restored_from']}"] if change["restored_from"] else []
+    if change["action"]:
+        source = " of the snapshot" if change["from_snapshot"] else ""
+        steps.append(_ACTIONS[change["action"]].format(**change, source=source))
+    if change["custom_metadata"]:
+        steps.append("restore the custom metadata")
+    return ", then ".join(steps)
+
+
+def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
+    skipped = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
+    if is_applied:
+        return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped}"
+    return "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}"
+
+
+UNDO: Final = Command(
+    "[options] PATH",
+    """Returns a KV v2 secret, or a folder with its trailing slash, to an earlier state. It writes
+old values as new versions, undeletes versions, restores secrets from the trash, and
+soft-deletes newer secrets. It needs no read access and never prints a value. Without
+-yes, the command prints its plan and exits with 2.
+
+    $ vault kv undo -to=14:00 secret/team/
+    $ vault kv undo -from=backup.snap -yes secret/team/db""",
+    _undo_changes,
+    flags=(
+        FORMAT,
+        Flag("from", "A snapshot file to return to. With -to, it supplies only what the history lacks."),
+        Flag("partial", "Skip the secrets that have problems, and use as many transactions as needed.", kind="bool"),
+        Flag("to", "The time to return to: RFC 3339, a local time such as 14:00, or a duration before now."),
+        Flag("yes", "Make the changes after printing the plan.", kind="bool"),
+    ),
+    arguments_min=1,
+    arguments_max=1,
+)

@@ -1,0 +1,84 @@
+"""The trash of secrets engines: mounts that were disabled, until their `undo_window` has passed.
+
+An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
+"""
+
+from collections.abc import Callable
+
+import msgspec
+import structlog
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.mount import Mount
+from strongroom_storage.transaction import DELETE_TREE_KEYS_MAX, Transaction
+from strongroom_storage.view import Known, StorageView
+
+_log = structlog.get_logger("core")
+
+
+class TrashedMount(msgspec.Struct, frozen=True, kw_only=True):
+    """A disabled mount. Times are Unix seconds; `expires` is 0 once erasing has begun."""
+
+    mount: Mount
+    disabled: float
+    expires: float
+
+
+_decode_entry = msgspec.msgpack.Decoder(TrashedMount).decode
+
+
+class MountTrash:
+    """The entries of the trash. `MountTable` adds and takes them in the transaction that changes the table."""
+
+    def __init__(self, open_view: Callable[[str], StorageView]) -> None:
+        self._open_view = open_view
+        self._view = open_view("core/trash/")
+        self._cached: dict[str, Known[TrashedMount]] = {}
+
+    def list_entries(self) -> list[TrashedMount]:
+        """Return all entries, including expired ones, the most recently disabled first."""
+        self._cached = self._view.table("", _decode_entry, self._cached)
+        return sorted((known.value for known in self._cached.values()), key=lambda entry: -entry.disabled)
+
+    def contains(self, accessor: str) -> bool:
+        """Return whether the mount with this accessor is in the trash."""
+        return self._view.index_of(accessor) > 0
+
+    def put(self, tx: Transaction, entry: TrashedMount) -> None:
+        """Write an entry in the caller's transaction, whatever its view."""
+        tx.at(self._view).put(entry.mount.accessor, msgspec.msgpack.encode(entry))
+
+    def take(self, tx: Transaction, entry: TrashedMount) -> None:
+        """Delete an entry in the caller's transaction. Raises BadRequest if it has changed since it was read."""
+        trash_tx = tx.at(self._view)
+        if trash_tx.get_checked(entry.mount.accessor, _decode_entry) != entry:
+            raise BadRequest(f'the disabled mount "{entry.mount.path}" was restored or erased concurrently')
+        trash_tx.delete(entry.mount.accessor)
+
+    async def erase(self, entry: TrashedMount) -> None:
+        """Erase an entry and its data. It is marked first, so that a half-erased mount can never be restored."""
+        with self._view.transaction() as tx:
+            self.take(tx, entry)
+            self.put(tx, msgspec.structs.replace(entry, expires=0.0))
+        await tx.commit()
+        await erase_mount_data(self._open_view(entry.mount.storage_prefix))
+        with self._view.transaction() as tx:
+            tx.delete(entry.mount.accessor)
+        await tx.commit()
+        _log.info("disabled mount erased", path=entry.mount.path, type=entry.mount.type)
+
+    async def erase_expired(self, now: float) -> float | None:
+        """Erase the expired entries, and return the next expiry, or None."""
+        for entry in self.list_entries():
+            if entry.expires <= now:
+                await self.erase(entry)
+        return min((entry.expires for entry in self.list_entries()), default=None)
+
+
+async def erase_mount_data(view: StorageView) -> None:
+    """Delete every key of a mount's view, in several transactions."""
+    is_empty = False
+    while not is_empty:
+        with view.transaction() as tx:
+            is_empty = tx.delete_tree("") < DELETE_TREE_KEYS_MAX
+        await tx.commit()

@@ -1,0 +1,84 @@
+"""The trash of a KV v2 mount: secrets whose metadata was deleted, until their `undo_window` has passed.
+
+An entry at `trash/<expiry>-<id>` holds the secret's record. Its data stays in place, where no path can reach it.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv.engine import KVEngine
+from strongroom_node.engines.kv.record import Gap, SecretMetadata
+from strongroom_node.engines.kv.store import list_data_keys, store_secret
+from strongroom_node.sdk.timestamps import MICROSECONDS, micros
+from strongroom_storage.transaction import Transaction
+
+TRASH: Final = "trash/"
+PAGE_ENTRIES: Final = 256
+PURGE_KEYS_MAX: Final = 1000
+"""Keys after which a purge starts another transaction: a few milliseconds."""
+
+
+class TrashedSecret(msgspec.Struct, frozen=True, array_like=True):
+    """A secret's last path and record, and the time of its removal in microseconds."""
+
+    path: str
+    removed: int
+    secret: SecretMetadata
+
+
+decode_trashed = msgspec.msgpack.Decoder(TrashedSecret).decode
+
+
+def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMetadata) -> None:
+    """Move a secret to the trash, or erase it if there is no undo window."""
+    window_seconds = engine.system.undo_window()
+    if window_seconds <= 0:
+        store_secret(engine, tx, path, None, erased_keys=list_data_keys(secret))
+        return
+    now = engine.now()
+    tx.put(f"{TRASH}{now + micros(window_seconds):016x}-{secret.id}", record.encode(TrashedSecret(path, now, secret)))
+    store_secret(engine, tx, path, None)
+
+
+def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret) -> SecretMetadata:
+    """Move the entry at `key` back to its path, which must be free, and return the secret's record."""
+    secret = record.add_gaps(trashed.secret, [Gap(0, trashed.removed, engine.now())])
+    tx.delete(key)
+    store_secret(engine, tx, trashed.path, secret)
+    return secret
+
+
+def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
+    """Yield the storage key and content of each entry that has not expired."""
+    after = f"{engine.now() + 1:016x}"
+    while names := engine.view.walk(TRASH, after, PAGE_ENTRIES):
+        for name in names:
+            if (packed := engine.view.get(TRASH + name)) is not None:
+                yield TRASH + name, decode_trashed(packed)
+        after = names[-1]
+
+
+async def purge_expired(engine: KVEngine) -> float | None:
+    """Erase the expired entries with their data. Return the next expiry in Unix seconds, or None."""
+    while names := engine.view.walk(TRASH, limit=PAGE_ENTRIES):
+        now, key_count = engine.now(), 0
+        if _parse_expiry(names[0]) > now:
+            return _parse_expiry(names[0]) / MICROSECONDS
+        with engine.view.transaction() as tx:
+            for name in names:
+                if _parse_expiry(name) > now or key_count >= PURGE_KEYS_MAX:
+                    break
+                packed = tx.get(TRASH + name)  # None if a restore is in flight
+                keys = [TRASH + name, *([] if packed is None else list_data_keys(decode_trashed(packed).secret))]
+                for key in keys:
+                    tx.delete(key)
+                key_count += len(keys)
+        await tx.commit()
+    return None
+
+
+def _parse_expiry(name: str) -> int:
+    return int(name.partition("-")[0], 16)

@@ -1,0 +1,164 @@
+"""Decide which writes return a KV v2 secret to a past state. No I/O; times are microseconds since the epoch.
+
+Values are never compared: whether a plan is empty would tell a caller who can only write whether a guess was right.
+Two versions count as equal if one is the origin of the other, or both have the same origin.
+"""
+
+from enum import StrEnum
+from typing import NamedTuple
+
+from strongroom_node.engines.kv.record import SecretMetadata
+
+
+class Step(StrEnum):
+    """A change of a secret's current version."""
+
+    NONE = ""
+    ROLL_BACK = "roll_back"
+    UNDELETE = "undelete"
+    DELETE = "delete"
+
+
+class Source(StrEnum):
+    """Where a secret or a value comes from, if not from the live record."""
+
+    NONE = ""
+    TRASH = "trash"
+    SNAPSHOT = "snapshot"
+
+
+class Problem(StrEnum):
+    """Why a secret cannot return to its past state."""
+
+    DESTROYED = "destroyed"
+    TRIMMED = "trimmed"
+    HISTORY_INCOMPLETE = "history_incomplete"
+    PATH_REUSED = "path_reused"
+    DENIED = "denied"
+    TOO_LARGE = "too_large"
+
+
+class UndoPlan(NamedTuple):
+    """The writes for one secret, in order: restore the whole secret, take the step, restore its custom metadata.
+
+    `version` is the step's version, which is the snapshot's if `is_from_snapshot`.
+    """
+
+    restore: Source = Source.NONE
+    step: Step = Step.NONE
+    version: int = 0
+    is_from_snapshot: bool = False
+    restores_metadata: bool = False
+    problem: Problem | None = None
+
+
+NO_CHANGE = UndoPlan()
+
+
+class PastState(NamedTuple):
+    """The version that a read returned at some time, or 0 if it returned none. With a problem, its data is gone."""
+
+    version: int = 0
+    problem: Problem | None = None
+
+
+def has_existed(secret: SecretMetadata, time: int) -> bool:
+    """Return whether a secret had been created by a time, and was not in the trash then."""
+    return secret.created <= time and not _is_in_gap(secret, 0, time)
+
+
+def find_past_state(secret: SecretMetadata, time: int) -> PastState:
+    """Return what a read of the secret's latest version returned at a time."""
+    if not has_existed(secret, time):
+        return PastState()
+    if time < secret.gaps_known_from:
+        return PastState(problem=Problem.HISTORY_INCOMPLETE)
+    for age, version in enumerate(reversed(secret.versions)):
+        if version.created <= time:
+            number = secret.current - age
+            if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
+                return PastState()
+            return PastState(number, Problem.DESTROYED if version.destroyed else None)
+    return PastState(problem=Problem.TRIMMED if secret.first_version > 1 else None)
+
+
+def get_origin(secret: SecretMetadata, number: int) -> tuple[int, int]:
+    """Return what identifies the data of a retained version."""
+    version = secret.versions[number - secret.first_version]
+    return version.origin or (number, version.created)
+
+
+def plan_undo_to_time(
+    live: SecretMetadata | None,
+    trashed: SecretMetadata | None,
+    time: int,
+    now: int,
+    archived: SecretMetadata | None = None,
+    archive_time: int = 0,
+) -> UndoPlan:
+    """Plan the return of a path to a time. `trashed` was there then, and has been removed since.
+
+    `archived` is the path's record in a snapshot of `archive_time`. It supplies only what the others cannot.
+    """
+    if live is not None and trashed is not None:
+        return UndoPlan(problem=Problem.PATH_REUSED)
+    secret, restore = (live, Source.NONE) if trashed is None else (trashed, Source.TRASH)
+    if secret is None:
+        if archived is None or not has_existed(archived, time):
+            return NO_CHANGE
+        secret, restore, archived = archived, Source.SNAPSHOT, None
+    past = find_past_state(secret, time)
+    plan = _plan_step(secret, secret, past, now)
+    if archived is not None and (plan.problem or secret.created > time):
+        archived_past = find_past_state(archived, time)
+        if _is_substitute(secret, past, archived, archived_past, is_recent=archive_time >= time):
+            plan = _plan_step(secret, archived, archived_past, now)
+    return plan if plan.problem else plan._replace(restore=restore)
+
+
+def plan_undo_to_snapshot(live: SecretMetadata | None, archived: SecretMetadata | None, now: int) -> UndoPlan:
+    """Plan the return of a path to its latest state in a snapshot."""
+    if live is None:
+        return NO_CHANGE if archived is None else UndoPlan(restore=Source.SNAPSHOT)
+    if archived is None:
+        return _plan_step(live, live, PastState(), now)
+    plan = _plan_step(live, archived, PastState(archived.current if _is_readable(archived, now) else 0), now)
+    return plan._replace(restores_metadata=live.custom != archived.custom)
+
+
+def _plan_step(secret: SecretMetadata, history: SecretMetadata, past: PastState, now: int) -> UndoPlan:
+    """Plan the step that takes `secret` to a state of `history`, which is the secret itself or a snapshot's record."""
+    is_readable = _is_readable(secret, now)
+    if past.version and secret.versions and get_origin(secret, secret.current) == get_origin(history, past.version):
+        if is_readable:
+            return NO_CHANGE
+        if not secret.versions[-1].destroyed:
+            return UndoPlan(step=Step.UNDELETE, version=secret.current)
+    if past.problem:
+        return UndoPlan(version=past.version, problem=past.problem)
+    if past.version:
+        return UndoPlan(step=Step.ROLL_BACK, version=past.version, is_from_snapshot=history is not secret)
+    return UndoPlan(step=Step.DELETE, version=secret.current) if is_readable else NO_CHANGE
+
+
+def _is_substitute(
+    secret: SecretMetadata, past: PastState, archived: SecretMetadata, archived_past: PastState, *, is_recent: bool
+) -> bool:
+    """Return whether a snapshot has the state that a record lacks. An older snapshot may have missed a version."""
+    if archived_past.problem:
+        return False
+    if past.problem is None:  # the secret is newer than the time, and the snapshot may have its predecessor
+        return bool(archived_past.version)
+    if archived.created != secret.created:
+        return False
+    if past.problem is Problem.DESTROYED:
+        return archived_past.version == past.version
+    return is_recent or (past.problem is Problem.TRIMMED and archived.current + 1 >= secret.first_version)
+
+
+def _is_readable(secret: SecretMetadata, now: int) -> bool:
+    return bool(secret.versions) and not secret.versions[-1].is_deleted_or_destroyed(now)
+
+
+def _is_in_gap(secret: SecretMetadata, number: int, time: int) -> bool:
+    return any(gap.number == number and gap.start <= time < gap.end for gap in secret.gaps)

@@ -1,0 +1,269 @@
+"""`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, by adding to its history.
+
+A scan in slices plans and authorizes each secret. The transaction plans each again, and fails if the plan differs from
+the one that was authorized and audited. See ADR 0033.
+"""
+
+import heapq
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_node.engines.kv.author import identify_author
+from strongroom_node.engines.kv.engine import METADATA
+from strongroom_node.engines.kv.trash import iter_trash
+from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
+from strongroom_node.engines.kv.undo_plan import NO_CHANGE, Problem, Step, has_existed
+from strongroom_node.policy.visibility import SecretFilter, Visibility
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
+from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+CHANGES_MAX: Final = 5000
+CHANGE_BYTES_MAX: Final = 7 << 20
+"""The work of one request. It fits one transaction, with room for the versions that it trims."""
+PARTIAL_BATCH_SECRETS: Final = 200
+"""Secrets per transaction of a partial undo, which need not be atomic: about 10 ms."""
+PROBLEMS_LISTED_MAX: Final = 1000
+
+_STEP_ACCESSES: Final = {
+    Step.ROLL_BACK: (Operation.UPDATE, "data"),
+    Step.UNDELETE: (Operation.UPDATE, "undelete"),
+    Step.DELETE: (Operation.DELETE, "data"),
+}
+_PROBLEM_TEXTS: Final = {
+    Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
+    Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
+    Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to tell its state; a snapshot may have it",
+    Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one away first",
+    Problem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
+}
+_NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
+
+
+class FolderUndo:
+    """The scan and the transactions of one request."""
+
+    def __init__(self, engine: "SystemEngine", caller: KVCaller, location: KVLocation, time: int | None) -> None:
+        """Check what does not depend on the store, so that these errors reveal nothing. Raises PermissionDenied."""
+        self.archive = ArchivedFolder()
+        self._engine, self._caller, self._location, self._time = engine, caller, location, time
+        self._filter = SecretFilter(caller.acl, location.engine.mount.path, is_versioned=True)
+        self._trash_keys: dict[str, str] = {}
+        author = identify_author(caller.request, "undo")
+        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.archive)
+        self._changes: list[SecretUndo] = []
+        self._change_descriptions: list[dict[str, Any]] = []
+        self._problems: list[dict[str, str]] = []
+        self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
+        if location.is_folder:
+            caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
+        elif self._filter.check(location.name) is not Visibility.METADATA:
+            caller.require(Operation.UPDATE, location.build_api_path("data", location.name))
+
+    async def run(self) -> Response:
+        """Plan the undo, and carry it out unless this is a dry run."""
+        request, location = self._caller.request, self._location
+        await self._engine.scans.run_steps(self._scan())
+        warnings = self._list_warnings()
+        if not self._secret_count:
+            hint = "" if location.is_folder else "; the path of a folder ends with a slash"
+            raise NotFound("; ".join([f"there is no secret at {location.path}{hint}", *warnings]))
+        if not request.get("dry_run"):
+            if not request.get("partial"):
+                self._require_no_problems()
+            batch_size = PARTIAL_BATCH_SECRETS if request.get("partial") else CHANGES_MAX
+            for start in range(0, len(self._changes), batch_size):
+                await self._apply(self._changes[start : start + batch_size])
+        data = {
+            "path": location.path,
+            "to": format_micros(self.archive.time if self._time is None else self._time),
+            "changes": self._change_descriptions,
+            "remaining": self._remaining_count,
+            "problems": self._problems,
+            "problem_count": self._problem_count,
+        }
+        return Response(data=data, warnings=warnings)
+
+    def _scan(self) -> Iterator[None]:
+        if self._time is not None:
+            yield from self._scan_trash(self._time)
+        location, has_hidden = self._location, False
+        for name, _ in groupby(heapq.merge(location.iter_names(), sorted(self._trash_keys), self.archive.names)):
+            yield
+            visibility = self._filter.check(name)
+            if visibility is not Visibility.HIDDEN or not location.is_folder:
+                self._secret_count += 1
+                self._plan_secret(name, visibility)
+            elif location.engine.view.index_of(METADATA + name):  # no listing shows the removed ones
+                has_hidden = True
+        if has_hidden:  # whether or not they changed, which the caller must not learn
+            self._secret_count += 1
+            self._add_problem(location.name, Problem.DENIED, "the token may not list or read every secret below it")
+
+    def _scan_trash(self, time: int) -> Iterator[None]:
+        """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""
+        removal_times: dict[str, int] = {}
+        for key, entry in iter_trash(self._location.engine):
+            yield
+            is_earliest = time < entry.removed < removal_times.get(entry.path, entry.removed + 1)
+            if is_earliest and self._location.contains(entry.path) and has_existed(entry.secret, time):
+                removal_times[entry.path], self._trash_keys[entry.path] = entry.removed, key
+
+    def _plan_secret(self, name: str, visibility: Visibility) -> None:
+        # Without either capability, the caller must not learn whether or when the secret changed.
+        if visibility is not Visibility.METADATA and self._add_denial(name, [(Operation.UPDATE, "data")]):
+            return
+        undo = self._undoer.plan(self._location.engine.view, name)
+        if undo.plan == NO_CHANGE or self._add_denial(name, self._list_accesses(undo)):
+            return
+        size = 0 if undo.plan.problem else self._undoer.measure(undo)
+        if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
+            self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
+        elif len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
+            self._remaining_count += 1
+        else:
+            self._byte_count += size
+            self._changes.append(undo)
+            self._change_descriptions.append(self._describe_change(undo))
+
+    def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
+        """Return the operation and API prefix of each request that would make the same change by hand."""
+        plan, secret = undo.plan, undo.secret
+        accesses = [(Operation.CREATE, "data")] if plan.restore else []
+        if plan.step is Step.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
+            version = secret.get_version(plan.version)
+            if version is not None and version.is_deleted(self._location.engine.now()):
+                accesses.append(_STEP_ACCESSES[Step.UNDELETE])
+        if plan.step:
+            accesses.append(_STEP_ACCESSES[plan.step])
+        if plan.restores_metadata:
+            accesses.append((Operation.UPDATE, "metadata"))
+        return accesses
+
+    def _add_denial(self, name: str, accesses: list[tuple[Operation, str]]) -> bool:
+        """Add a problem for the first access that is denied, and return whether there was one."""
+        for operation, prefix in accesses:
+            path = self._location.build_api_path(prefix, name)
+            if not self._caller.is_allowed(operation, path):
+                self._add_problem(name, Problem.DENIED, f'the token lacks "{operation}" on {path}')
+                return True
+        return False
+
+    def _add_problem(self, name: str, problem: Problem, message: str) -> None:
+        self._problem_count += 1
+        if len(self._problems) < PROBLEMS_LISTED_MAX:
+            path = self._location.engine.mount.path + name
+            self._problems.append({"path": path, "reason": problem.value, "message": message})
+
+    def _require_no_problems(self) -> None:
+        if self._problems:
+            first = self._problems[0]
+            count = f"{self._problem_count:,} problems, the first at " if self._problem_count > 1 else ""
+            message = f"cannot undo, so nothing was changed: {count}{first['path']}: {first['message']}"
+            raise self._caller.deny(message) if first["reason"] == Problem.DENIED else BadRequest(message)
+        if self._remaining_count:
+            raise BadRequest(
+                f"the changes at {self._location.path} exceed one transaction, which holds {CHANGES_MAX:,} secrets or "
+                f"{CHANGE_BYTES_MAX >> 20} MiB; use -partial"
+            )
+
+    async def _apply(self, changes: Sequence[SecretUndo]) -> None:
+        parts, location = self._engine.parts, self._location
+        mount = location.engine.mount
+        accesses = (
+            SecretAccess(operation, mount, location.build_api_path(prefix, undo.name))
+            for undo in changes
+            for operation, prefix in self._list_accesses(undo)
+        )
+        async with audit_accesses(parts.audit, self._caller, accesses):
+            parts.mounts.require_live(mount, location.path)
+            with location.engine.view.transaction() as tx:
+                for planned in changes:
+                    undo = self._undoer.plan(tx, planned.name)
+                    if undo.plan != planned.plan or self._list_accesses(undo) != self._list_accesses(planned):
+                        raise BadRequest(f"{mount.path}{undo.name} changed during the request; repeat it")
+                    self._undoer.apply(tx, undo)
+            await tx.commit()
+
+    def _describe_change(self, undo: SecretUndo) -> dict[str, Any]:
+        plan, secret = undo.plan, undo.secret
+        return {
+            "path": self._location.engine.mount.path + undo.name,
+            "restored_from": plan.restore.value or None,
+            "action": plan.step.value or None,
+            "version": plan.version or None,
+            "new_version": secret.current + 1 if secret is not None and plan.step is Step.ROLL_BACK else None,
+            "from_snapshot": plan.is_from_snapshot,
+            "custom_metadata": plan.restores_metadata,
+        }
+
+    def _list_warnings(self) -> list[str]:
+        """Warn if secrets may have been removed since the time without a trace."""
+        kv_engine = self._location.engine
+        window = micros(kv_engine.system.undo_window())
+        if self._time is None or self.archive.time or (window and kv_engine.now() - window <= self._time):
+            return []
+        return [f"{'the time is before the undo_window' if window else 'undo_window is not set'}, so {_NO_TRASH}"]
+
+
+def parse_time(text: str, now: int) -> int:
+    """Convert `to` into microseconds. Raises BadRequest unless it is a past RFC 3339 time."""
+    try:
+        parsed = datetime.fromisoformat(text)
+    except ValueError:
+        parsed = None
+    if parsed is None or parsed.tzinfo is None:
+        raise BadRequest("to must be an RFC 3339 time, such as 2030-01-02T15:04:05Z")
+    time = micros(parsed.timestamp())
+    if not 0 <= time <= now:
+        raise BadRequest(f"to must be in the past; the server's time is {format_micros(now)}")
+    return time
+
+
+async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
+    """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
+    time = parse_time(request.get("to", ""), micros(engine.parts.now()))
+    caller = await load_caller(engine.parts, request)
+    return await FolderUndo(engine, caller, await resolve_location(engine.parts, caller, "path"), time).run()
+
+
+FIELDS: Final[dict[str, Field]] = {
+    "path": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
+    "to": Text("The time to return to, in RFC 3339.", max_length=64),
+    "partial": Bool("Change what can be changed, even if other secrets have problems.", default=False),
+    "dry_run": Bool("Return the plan, and change nothing.", default=False),
+}
+RESPONSE_FIELDS: Final[dict[str, Field]] = {
+    "path": Text("The secret or folder."),
+    "to": Text("The time that it returns to."),
+    "changes": AnyValue("Secrets, with path, restored_from, action, version, new_version, from_snapshot."),
+    "remaining": Int("Number of changes that did not fit into this request. Repeat it with `partial`."),
+    "problems": AnyValue(f"The first {PROBLEMS_LISTED_MAX} secrets that cannot return, with path, reason, message."),
+    "problem_count": Int("Number of all problems."),
+}
+UNRECORDED: Final = frozenset({"changes", "problems"})
+"""Each change has its own audit entries, and hashing thousands of them again would stall the node."""
+
+PATHS: Final = (
+    Path(
+        "undo",
+        fields=FIELDS,
+        update=undo_changes,
+        in_namespaces=True,
+        body_bytes_max=64 << 10,
+        answer=RESPONSE_FIELDS,
+        unrecorded=UNRECORDED,
+        help="Return KV v2 secrets to their state at an earlier time.",
+        description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
+    ),
+)

@@ -1,0 +1,54 @@
+"""Export the records of one KV v2 secret or folder from a snapshot, for `kv undo -from`."""
+
+from collections.abc import Callable, Iterator
+from typing import BinaryIO
+
+import msgspec
+
+from strongroom_node.engines.kv.catalog import is_versioned_mount
+from strongroom_node.engines.kv.engine import METADATA
+from strongroom_node.engines.kv.record import decode_secret
+from strongroom_node.engines.kv.store import list_data_keys
+from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery
+from strongroom_node.verification.checks import VerificationOptions, load_mounts, unseal_snapshot
+from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
+from strongroom_storage.errors import FrameInvalid
+
+
+def export_secrets(
+    archive: BinaryIO, options: VerificationOptions, query: ExportQuery, send: Callable[[ExportedPart], object]
+) -> Verdict:
+    """Authenticate an archive, and send the records that the query selects. The verdict covers only those."""
+    try:
+        with open_scratch_store(options.scratch, options.spare_bytes) as store:
+            contents = store.load(archive, lambda _done: None)
+            unseal_snapshot(store.barrier, contents, options.unwrap)
+            mounts = [mount for mount in load_mounts(store.barrier) if is_versioned_mount(mount)]
+            matches = [mount for mount in mounts if mount.uuid == query.mount_uuid]
+            matches += [mount for mount in mounts if mount.path == query.mount_path]
+            send(ExportedPart(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
+            if matches:
+                for part in _iter_records(store, matches[0].storage_prefix, query.name):
+                    send(part)
+    except VerificationFailed as failure:
+        return Verdict().with_failure(failure)
+    return Verdict()
+
+
+def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[ExportedPart]:
+    """Yield the record of each secret, followed by the data of its versions."""
+    start, is_folder = (prefix + METADATA + name).encode(), not name or name.endswith("/")
+    try:
+        for key, record in store.scan(start):
+            if not is_folder and key != start:
+                return
+            packed = store.barrier.open(key, record)
+            yield ExportedPart(key=key.decode().removeprefix(prefix), value=packed)
+            for data_key in list_data_keys(decode_secret(packed)):
+                body = store.barrier.read((prefix + data_key).encode())
+                if body is None:
+                    raise VerificationFailed(FailureReason.MISSING_DATA, "a KV version has no data")
+                yield ExportedPart(key=data_key, value=body)
+    except (FrameInvalid, msgspec.DecodeError) as error:
+        raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, "a KV record cannot be decrypted") from error
