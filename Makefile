@@ -65,6 +65,7 @@ lock: $(READY) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	.cache/uv/bin/uv lock --quiet $(ARGS)
 	.cache/uv/bin/uv export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
+	.cache/uv/bin/uv export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp $(EXPORT) --output-file requirements/image.lock
 	.cache/uv/bin/uv export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
@@ -122,7 +123,7 @@ test-conda: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on conda
 
 .PHONY: try-install
 try-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
-	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py
+	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
 
 .PHONY: tutorials
 tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed

@@ -9,7 +9,7 @@ import pytest
 pytestmark = pytest.mark.integration
 
 PROJECT = Path(__file__).resolve().parents[2]
-LOCKS = ("requirements/build.lock", "requirements/run.lock", "requirements/dev.lock")
+LOCKS = ("requirements/build.lock", "requirements/run.lock", "requirements/image.lock", "requirements/dev.lock")
 PUBLIC = {"pypi.org", "files.pythonhosted.org"}
 
 
