@@ -1,8 +1,8 @@
 """The types and settings that this version supports, and those that it accepts without effect."""
 
-from importlib.metadata import entry_points
 from typing import Final
 
+from strongroom_node.sdk.entry_points import SEALS, find_plugins
 from strongroom_node.seals import registry as seals
 
 SEAL_TYPES: Final = frozenset(seals.BUILTIN)
@@ -101,4 +101,4 @@ RAFT_PREFIXES: Final = (
 
 def is_seal_available(kind: str) -> bool:
     """Return whether a seal type is built in or installed."""
-    return kind in SEAL_TYPES or bool(entry_points(group=seals.ENTRY_POINT_GROUP, name=kind))
+    return kind in SEAL_TYPES or kind in find_plugins(SEALS)

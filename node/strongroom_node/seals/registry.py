@@ -3,13 +3,11 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from importlib import import_module
-from importlib.metadata import entry_points
 from typing import Any, Final
 
+from strongroom_node.sdk.entry_points import SEALS, PluginBroken, find_plugins, load_plugin
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
-
-ENTRY_POINT_GROUP: Final = "strongroom.seals"
 
 BUILTIN: Final = {
     "awskms": "strongroom_node.seals.awskms",
@@ -38,16 +36,16 @@ class SealType:
 def find_seal(kind: str) -> SealType:
     """Return the declaration of a seal type. Raises SealConfigInvalid."""
     if (module := BUILTIN.get(kind)) is not None:
-        declared = import_module(module).SEAL
-    else:
-        points = entry_points(group=ENTRY_POINT_GROUP, name=kind)
-        if not points:
-            reason = "is not supported by this version yet" if kind in UNSUPPORTED_TYPES else "is unknown"
-            raise SealConfigInvalid(f"seal type {kind!r} {reason}; available: {', '.join(sorted(BUILTIN))}")
-        declared = next(iter(points)).load()
-    if not isinstance(declared, SealType):
-        raise SealConfigInvalid(f"seal type {kind!r} does not lead to a SealType")
-    return declared
+        declared: SealType = import_module(module).SEAL
+        return declared
+    installed = find_plugins(SEALS)
+    if kind not in installed:
+        reason = "is not supported by this version yet" if kind in UNSUPPORTED_TYPES else "is unknown"
+        raise SealConfigInvalid(f"seal type {kind!r} {reason}; available: {', '.join(sorted({*BUILTIN, *installed}))}")
+    try:
+        return load_plugin(installed[kind], SealType)
+    except PluginBroken as error:
+        raise SealConfigInvalid(str(error)) from error
 
 
 def create_seal(kind: str = "shamir", settings: Mapping[str, Any] | None = None) -> Seal:

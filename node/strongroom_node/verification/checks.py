@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from importlib.metadata import entry_points
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -16,6 +15,7 @@ from strongroom_node.engines import registry as engine_registry
 from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, VERSIONS, build_data_key
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, find_plugins
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_node.verification.boot import boot_mounts
@@ -168,8 +168,8 @@ def _iter_data_keys(store: ScratchStore, prefix: str) -> Iterator[list[bytes]]:
 
 
 def _check_mount_types(mounts: list[Mount], verdict: Verdict) -> None:
-    engines = {"identity", "system", *engine_registry.BUILTIN, *entry_points(group="strongroom.engines").names}
-    auth_methods = {"token", *auth_registry.BUILTIN, *entry_points(group="strongroom.auth").names}
+    engines = {"identity", "system", *engine_registry.BUILTIN, *find_plugins(ENGINES)}
+    auth_methods = {"token", *auth_registry.BUILTIN, *find_plugins(AUTH_METHODS)}
     verdict.mounts = len(mounts)
     verdict.unknown_mounts = sum(mount.type not in (auth_methods if mount.is_auth else engines) for mount in mounts)
     if verdict.unknown_mounts:

@@ -1,5 +1,7 @@
 """The registry finds every seal, and says by name what it does not find."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from strongroom_node.seals import registry
@@ -40,15 +42,15 @@ def test_what_is_missing_is_said_by_name(kind, settings, message):
 
 
 def test_a_package_may_bring_a_seal(monkeypatch):
-    class Point:
-        def __init__(self, what):
-            self.load = lambda: what
+    def install(plugin):
+        point = SimpleNamespace(name="vendor", dist=None, module="vendor", value="vendor:SEAL", load=lambda: plugin)
+        monkeypatch.setattr(
+            registry, "find_plugins", lambda group: {"vendor": point} if group == "strongroom.seals" else {}
+        )
 
     ours = SealType("vendor", "A seal from elsewhere.", lambda _settings: ShamirSeal())
-    monkeypatch.setattr(
-        registry, "entry_points", lambda group, name: [Point(ours)] if group == "strongroom.seals" else []
-    )
+    install(ours)
     assert find_seal("vendor") is ours
-    monkeypatch.setattr(registry, "entry_points", lambda group, name: [Point("text")])
+    install("text")
     with pytest.raises(SealConfigInvalid, match="SealType"):
         find_seal("vendor")

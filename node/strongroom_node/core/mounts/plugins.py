@@ -1,12 +1,10 @@
 """The mountable types: built-in ones, and those of installed packages."""
 
-from importlib.metadata import entry_points
-from typing import Any
-
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
+from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.barrier.barrier import Barrier
@@ -26,9 +24,9 @@ class PluginCatalog:
         self._services = services
         self._provided: dict[tuple[str, bool], EngineType] = {}
         self._outside = {
-            (point.name, is_auth): point
-            for group, is_auth in (("strongroom.engines", False), ("strongroom.auth", True))
-            for point in entry_points(group=group)
+            (name, is_auth): point
+            for group, is_auth in ((ENGINES, False), (AUTH_METHODS, True))
+            for name, point in find_plugins(group).items()
         }
 
     def register(self, kind: EngineType) -> None:
@@ -48,10 +46,10 @@ class PluginCatalog:
         if point is None:
             available = ", ".join(self.list_names("auth" if is_auth else "secret"))
             raise BadRequest(f"plugin not found in the catalog: {name[:100]} (available: {available})")
-        loaded: Any = point.load()
-        if not isinstance(loaded, EngineType):
-            raise BadRequest(f'nil backend of type "{name[:100]}" returned from factory')
-        return loaded
+        try:
+            return load_plugin(point, EngineType)
+        except PluginBroken as error:
+            raise BadRequest(str(error)) from error
 
     def check_mountable(self, mount: Mount) -> None:
         """Raise BadRequest if the type does not exist, is not mountable, or rejects the mount's options."""

@@ -1,9 +1,12 @@
 """The database plugins. A module and its driver are imported when the first connection needs them."""
 
+from functools import cache
 from importlib import import_module
+from importlib.metadata import EntryPoint
 from typing import Final
 
 from strongroom_node.engines.database.plugins.port import DatabasePlugin
+from strongroom_node.sdk import entry_points
 from strongroom_node.sdk.errors import BadRequest
 
 _PLUGINS: Final = {
@@ -22,16 +25,24 @@ def load_plugin(name: str) -> DatabasePlugin:
     """Import and return a plugin by name. Raises BadRequest."""
     if not name:
         raise BadRequest("empty plugin name")
-    if name not in _PLUGINS:
-        plugin_names = ", ".join(_PLUGINS)
-        raise BadRequest(
-            f"error creating database object: plugin not found in the catalog: {name} (there are {plugin_names})"
-        )
-    module, attribute = _PLUGINS[name]
-    plugin: DatabasePlugin = getattr(import_module(f"strongroom_node.engines.database.plugins.{module}"), attribute)
-    return plugin
+    if name in _PLUGINS:
+        module, attribute = _PLUGINS[name]
+        plugin: DatabasePlugin = getattr(import_module(f"{__package__}.{module}"), attribute)
+        return plugin
+    if name not in _find_installed():
+        names = ", ".join(list_names())
+        raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {names})")
+    try:
+        return entry_points.load_plugin(_find_installed()[name], DatabasePlugin)  # type: ignore[type-abstract]  # checked at run time
+    except entry_points.PluginBroken as error:
+        raise BadRequest(str(error)) from error
 
 
 def list_names() -> list[str]:
-    """List the plugins in alphabetical order."""
-    return sorted(_PLUGINS)
+    """List the built-in and the installed plugins in alphabetical order."""
+    return sorted({*_PLUGINS, *_find_installed()})
+
+
+@cache
+def _find_installed() -> dict[str, EntryPoint]:
+    return entry_points.find_plugins(entry_points.DATABASE_PLUGINS)
