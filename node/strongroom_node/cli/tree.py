@@ -176,7 +176,19 @@ _POLICY = CommandGroup(
         "fmt": _make_leaf("policy:FMT", "Formats a policy file"),
         "list": _make_leaf("policy:LIST", "Lists the installed policies"),
         "read": _make_leaf("policy:READ", "Prints a policy"),
+        "test": _make_leaf("policy_test:TEST", "Checks policy files against assertions, offline"),
+        "try": _make_leaf("policy_try:TRY", "Shows which recent requests a policy change would break"),
+        "who": _make_leaf("policy_who:WHO", "Shows who may send a request, and who did"),
         "write": _make_leaf("policy:WRITE", "Uploads a policy from a file"),
+    },
+)
+_USAGE = CommandGroup(
+    "Find heavy callers, growth and stale secrets",
+    "Reports on the requests that the cluster has counted.",
+    {
+        "callers": _make_leaf("usage:CALLERS", "Lists the callers with the most requests and leases"),
+        "growth": _make_leaf("usage:GROWTH", "Shows which tokens, leases and secrets have grown in number"),
+        "stale": _make_leaf("usage:STALE", "Lists the KV secrets that were not read or written lately"),
     },
 )
 _PRINT = CommandGroup(
@@ -246,6 +258,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "ssh": _make_leaf("ssh:SSH", "Opens an SSH session"),
     "token": _TOKEN,
     "transit": _TRANSIT,
+    "usage": _USAGE,
     "version": _make_leaf("version:VERSION", "Print the version", is_hidden=True),
     "version-history": _make_leaf("version:VERSION_HISTORY", "Print the versions the server has run"),
 }

@@ -1,7 +1,7 @@
 """The usage data of one namespace: its request counter, and its stored counters, last reads and censuses."""
 
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 from typing import Final
 
 from strongroom_node.core.mounts.table import MountTable
@@ -66,7 +66,7 @@ class NamespaceUsage:
 
     # --- scans
 
-    async def iter_leases(self, delay_factor: float) -> AsyncIterator[OwnedLease]:
+    async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease, None]:
         """Yield every token and leased secret with its owner, idling `delay_factor` times as long as the scan works."""
         leases, tokens = self._open_view("lease/id/"), self._open_view("token/")
         async for lease_ids in iter_key_pages(leases, "", delay_factor):

@@ -40,7 +40,7 @@ BODY_BYTES_MAX: Final = 2 << 20
 _WRITE: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
-_DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
+DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
 """Paths that need no policy, but whose handlers honor a `deny`."""
 
 _NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
@@ -60,7 +60,7 @@ class _Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class _Target:
+class Target:
     """The request to explain. `route` is None if no mount serves the path, or the caller may not know of it."""
 
     query: Query
@@ -76,10 +76,10 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    target = _route_explained_request(parts, request, None if has_sudo else caller_acl)
+    target = route_query(parts, parse_query(request), None if has_sudo else caller_acl)
     subject = _resolve_subject(parts, request)
     policies = {stored.name: stored for stored in parts.policies.load_policies(subject.policy_names)}
-    if proposed := _parse_proposed_policies(parts, request, caller_acl):
+    if proposed := parse_proposed_policies(parts, request, caller_acl):
         policies |= proposed
     arguments = (list(policies.values()), subject, target, parts.now())
     try:
@@ -97,8 +97,8 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={"path": target.query.path, "operation": request.get("operation"), **data})
 
 
-def _route_explained_request(parts: Components, request: Request, viewer: ACL | None) -> _Target:
-    """Route the request as the pipeline would. A mount that `viewer` may not see is treated as absent."""
+def parse_query(request: Request) -> Query:
+    """Return the query that a request's fields describe. Raises BadRequest."""
     name, path = request.get("operation"), request.get("path", "").removeprefix("/")
     if name not in _OPERATIONS:
         raise BadRequest(f"operation must be one of {', '.join(_OPERATIONS)}")
@@ -107,15 +107,20 @@ def _route_explained_request(parts: Components, request: Request, viewer: ACL | 
     operations = _WRITE if name == "write" else (Operation(name),)
     if operations[0] in LISTS:
         path = path.removesuffix("/") + "/"
-    query = Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
+    return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
+
+
+def route_query(parts: Components, query: Query, viewer: ACL | None = None) -> Target:
+    """Route a query as the pipeline would. A mount that `viewer` may not see is treated as absent."""
+    operations, path = query.operations, query.path
     route = _find_route(parts, path, viewer)
     if route is None:
-        return _Target(query)
+        return Target(query)
     if route.mount.config.trim_request_trailing_slashes:
         query = replace(query, path=trim_trailing_slash(path, operations[0]))
     match = route.match(query.path[len(route.mount.path) :], operations[-1])
     if match is None:
-        return _Target(query, route)
+        return Target(query, route)
     declaration = match[0]
     if declaration.exists is None and operations[0] in _WRITE:
         operations = (Operation.UPDATE,)  # without an existence check, every write is an update
@@ -123,7 +128,7 @@ def _route_explained_request(parts: Components, request: Request, viewer: ACL | 
     query = replace(
         query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
     )
-    return _Target(query, route, declaration)
+    return Target(query, route, declaration)
 
 
 def _find_route(parts: Components, path: str, viewer: ACL | None) -> Route | None:
@@ -177,7 +182,7 @@ def _parse_address(request: Request) -> str:
         raise BadRequest("remote_address must be an IP address") from None
 
 
-def _parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+def parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
     """Return the policies to preview. The caller must be allowed to write each of them."""
     proposed = {}
     for given_name, text in request.get("proposed_policies", {}).items():
@@ -192,7 +197,7 @@ def _parse_proposed_policies(parts: Components, request: Request, caller_acl: AC
     return proposed
 
 
-def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: _Target, now: float) -> dict[str, Any]:
+def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: Target, now: float) -> dict[str, Any]:
     """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
     policies, query, declaration = [policy.parse() for policy in stored], target.query, target.declaration
     acl = compile_policies(policies, now, subject.identity)
@@ -204,10 +209,10 @@ def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: 
     else:
         explanation = Explanation(subject.rejection)
     if declaration is not None and not declaration.needs_policy:
-        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in _DENIABLE_PATHS
+        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in DENIABLE_PATHS
         if declaration.unauthenticated or not (is_denied or subject.rejection):
             explanation = Explanation(Reason.NO_POLICY_NEEDED)
-    if _lacks_kv_prefix(target):  # a rule for this path would only turn the 403 into a 404
+    if lacks_kv_prefix(target):  # a rule for this path would only turn the 403 into a 404
         explanation = replace(explanation, suggested_rule="")
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
@@ -219,14 +224,14 @@ def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: 
     }
 
 
-def _lacks_kv_prefix(target: _Target) -> bool:
+def lacks_kv_prefix(target: Target) -> bool:
     """Return whether the path names a KV v2 secret as the `kv` commands do, without `data/` or `metadata/`."""
     if target.route is None or not is_versioned_mount(target.route.mount):
         return False
     return target.query.path[len(target.route.mount.path) :].partition("/")[0] not in (*VERSIONED_PREFIXES, "config")
 
 
-def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[str]:
+def _build_hints(acl: ACL, target: Target, decisions: dict[str, bool]) -> list[str]:
     hints = []
     if len(set(decisions.values())) > 1:
         hints.append('A write needs "create" if nothing exists at the path yet, and "update" otherwise.')
@@ -234,7 +239,7 @@ def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[
         return hints
     query, mount = target.query, target.route.mount.path
     prefix, _, name = query.path[len(mount) :].partition("/")
-    if _lacks_kv_prefix(target):
+    if lacks_kv_prefix(target):
         prefix = "metadata" if query.operations[0] in LISTS else "data"
         hints.append(f"{mount} is KV version 2: the API path is {mount}{prefix}/{query.path[len(mount) :]}.")
     elif not any(decisions.values()) and is_allowed(acl, replace(query, path=mount + name), query.operations[-1]):
@@ -242,12 +247,16 @@ def _build_hints(acl: ACL, target: _Target, decisions: dict[str, bool]) -> list[
     return hints
 
 
+REQUEST_FIELDS: Final = {
+    "path": Text("API path of the request, below /v1/.", required=True, max_length=PATH_CHARACTERS_MAX),
+    "operation": Text("Operation of the request; write is create and update.", "read", choices=_OPERATIONS),
+}
+
 PATHS: Final = (
     Path(
         "explain",
         fields={
-            "path": Text("API path of the request, below /v1/.", required=True, max_length=PATH_CHARACTERS_MAX),
-            "operation": Text("Operation of the request; write is create and update.", "read", choices=_OPERATIONS),
+            **REQUEST_FIELDS,
             "parameters": Map("Parameters of the request, for rules that constrain them.", secret=True),
             "wrap_ttl": Duration("TTL of the request's response wrapping."),
             "token": Text("Explain for this token. Needs sudo.", secret=True),

@@ -80,11 +80,12 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
     for start in range(0, len(ordered), SLICE_LEASES):
         async with engine.scans.run_slice():
             for owner in ordered[start : start + SLICE_LEASES]:
-                key_info[owner.id] = _describe_owner(engine.parts, owner, totals[owner])
+                key_info[owner.id] = describe_owner(engine.parts, owner) | _describe_totals(totals[owner])
     return Response(data={"keys": list(key_info), "key_info": key_info, "next": cursor})
 
 
-def _describe_owner(parts: Components, owner: Owner, totals: OwnerTotals) -> dict[str, Any]:
+def describe_owner(parts: Components, owner: Owner) -> dict[str, Any]:
+    """Return the name of an owner, and what it is derived from."""
     entity = parts.identity.get_entity(owner.entity_id) if owner.entity_id else None
     aliases = [] if entity is None else entity.aliases
     mount = parts.mounts.get(owner.auth_mount)
@@ -98,6 +99,11 @@ def _describe_owner(parts: Components, owner: Owner, totals: OwnerTotals) -> dic
         "entity_name": entity_name,
         "auth_mount": owner.auth_mount,
         "role": owner.role,
+    }
+
+
+def _describe_totals(totals: OwnerTotals) -> dict[str, Any]:
+    return {
         "leases": totals.tokens + totals.secrets,
         "tokens": totals.tokens,
         "secrets": totals.secrets,

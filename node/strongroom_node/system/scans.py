@@ -34,3 +34,8 @@ class ScanScheduler:
                         break
                 else:
                     return
+
+    async def wait_for_turn(self) -> None:
+        """Give way to other requests and scans, between slices that may have to await something themselves."""
+        async with self._lock:
+            await asyncio.sleep(0)

@@ -4,7 +4,9 @@ Visibility is checked before a name is compared with the query. The work for a h
 query, and response times reveal nothing about its text.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -48,10 +50,15 @@ class _Query:
     where: dict[str, str]
 
 
+Describe = Callable[[Mount, StorageView, str, Visibility], dict[str, Any] | None]
+"""Formats a visible secret, given its mount's view and its name, or returns None to leave it out."""
+
+
 class _Search:
     """The scan of one request."""
 
-    def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int) -> None:
+    def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int, describe: Describe) -> None:
+        self._describe = describe
         self.results: list[dict[str, Any]] = []
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
         self._deadline = engine.parts.now() + DEADLINE_SECONDS
@@ -113,30 +120,51 @@ class _Search:
                 self._last_visible = Position(mount.path, last_visible)
         return True
 
-    def _describe(self, mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
-        """Format a result, or return None if `where` excludes it. Metadata that the caller cannot read is absent."""
-        secret = read_secret_metadata(view, name) if visibility is Visibility.METADATA else None
-        custom_metadata = {} if secret is None else secret.custom or {}
-        if not self._query.where.items() <= custom_metadata.items():
-            return None
-        version = None if secret is None else secret.get_version(secret.current)
-        return {
-            "path": mount.path + name,
-            "mount": mount.path,
-            "name": name,
-            "kv_version": 2 if is_versioned_mount(mount) else 1,
-            "version": None if secret is None or version is None else secret.current,
-            "updated_time": None if version is None else format_micros(version.created),
-            "deleted": None if version is None else version.is_deleted_or_destroyed(micros(self._engine.parts.now())),
-        }
+
+def _describe_match(
+    where: dict[str, str], now: Callable[[], float], mount: Mount, view: StorageView, name: str, visibility: Visibility
+) -> dict[str, Any] | None:
+    """Format a result, or return None if `where` excludes it. Metadata that the caller cannot read is absent."""
+    secret = read_secret_metadata(view, name) if visibility is Visibility.METADATA else None
+    custom_metadata = {} if secret is None else secret.custom or {}
+    if not where.items() <= custom_metadata.items():
+        return None
+    version = None if secret is None else secret.get_version(secret.current)
+    return {
+        "path": mount.path + name,
+        "mount": mount.path,
+        "name": name,
+        "kv_version": 2 if is_versioned_mount(mount) else 1,
+        "version": None if secret is None or version is None else secret.current,
+        "updated_time": None if version is None else format_micros(version.created),
+        "deleted": None if version is None else version.is_deleted_or_destroyed(micros(now())),
+    }
 
 
 async def search_secrets(engine: "SystemEngine", request: Request) -> Response:
     """Return one page of the matching secrets that the caller may see."""
     acl = await authorize_self_service(engine.parts, request)
+    describe = partial(_describe_match, request.get("where", {}), engine.parts.now)
+    results, cursor = await scan_secrets(engine, request, acl, describe)
+    return Response(data={"results": results, "next": cursor})
+
+
+def parse_limit(request: Request) -> int:
+    """Return the field `limit`. Raises BadRequest."""
     limit: int = request.get("limit")
     if not 1 <= limit <= RESULTS_MAX:
         raise BadRequest(f"limit must be between 1 and {RESULTS_MAX}")
+    return limit
+
+
+async def scan_secrets(
+    engine: "SystemEngine", request: Request, acl: ACL, describe: Describe
+) -> tuple[list[dict[str, Any]], str]:
+    """Describe one page of the secrets that an ACL may see, and return the next cursor.
+
+    The request's fields `text`, `path`, `limit` and `after` select the page.
+    """
+    limit = parse_limit(request)
     path = request.get("path", "").strip("/")
     if not path.isprintable():
         raise BadRequest("path must not contain control characters")
@@ -144,10 +172,9 @@ async def search_secrets(engine: "SystemEngine", request: Request) -> Response:
     key = engine.parts.tokens.derive_key(KEY_PURPOSE)
     binding = msgspec.json.encode([request.token, query], order="sorted")
     start = decrypt_cursor(key, binding, cursor) if (cursor := request.get("after", "")) else Position()
-    search = _Search(engine, acl, query, limit)
+    search = _Search(engine, acl, query, limit, describe)
     position = await search.run(start)
-    next_cursor = "" if position is None else encrypt_cursor(key, binding, position)
-    return Response(data={"results": search.results, "next": next_cursor})
+    return search.results, "" if position is None else encrypt_cursor(key, binding, position)
 
 
 PATHS: Final = (

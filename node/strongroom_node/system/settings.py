@@ -1,7 +1,8 @@
 """`sys/settings`: a bulk export of the configuration at all paths that are declared as settings."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -10,6 +11,7 @@ from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -55,13 +57,39 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
             return Response(data={"settings": settings, "after": last}, warnings=warnings)
         readable, last = readable + 1, full_path
         try:
-            values = await _read_setting(route, path, name, request)
+            values = await _read_setting(route, path, name, request, _list_public_fields(path))
         except (FrameInvalid, msgspec.DecodeError):
             warnings.append(f"{last} is omitted: its record is corrupt")
             continue
         if values is not None:
             settings[last] = values
     return Response(data={"settings": settings}, warnings=warnings)
+
+
+async def iter_auth_settings(
+    engine: "SystemEngine", request: Request, fields: Collection[str]
+) -> AsyncIterator[tuple[Mount, str, str, dict[str, Any]]]:
+    """Yield the mount, path, name and these fields of each role, user or other setting of an auth method.
+
+    This does not check whether the caller may read them. A corrupt record is skipped.
+    """
+    for mount in sorted(engine.parts.mounts.all().values(), key=lambda mount: mount.path):
+        if not mount.is_auth or mount.tainted:
+            continue
+        try:
+            route = engine.parts.router.get_route(mount)
+        except RequestError:  # the mount was disabled meanwhile, or its plugin is not installed
+            continue
+        for path in route.table.paths:
+            is_record = not path.captures or (len(path.captures) == 1 and path.pattern.endswith("}"))
+            if not is_record or path.side_effects or path.fields.keys().isdisjoint(fields):
+                continue
+            for number, name in enumerate(await _list_setting_names(route, path)):
+                if number % SETTINGS_PER_SLICE == 0:
+                    await asyncio.sleep(0)
+                with suppress(FrameInvalid, msgspec.DecodeError):
+                    if (values := await _read_setting(route, path, name, request, fields)) is not None:
+                        yield mount, mount.path + _fill_pattern(path, name), name, values
 
 
 async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
@@ -112,8 +140,14 @@ def _is_read_allowed(router: Router, acl: ACL, path: Path, full_path: str) -> bo
     return decision.allowed and (decision.sudo or not path.sudo)
 
 
-async def _read_setting(route: Route, path: Path, name: str, asking: Request) -> dict[str, Any] | None:
-    """Read a setting and return its declared, non-secret fields, or None if the read fails or returns nothing."""
+def _list_public_fields(path: Path) -> set[str]:
+    return {name for name, field in path.answer.items() if not field.secret}
+
+
+async def _read_setting(
+    route: Route, path: Path, name: str, asking: Request, fields: Collection[str]
+) -> dict[str, Any] | None:
+    """Read a setting and return the given fields, or None if the read fails or returns nothing."""
     relative = _fill_pattern(path, name)
     request = Request(
         Operation.READ,
@@ -130,9 +164,7 @@ async def _read_setting(route: Route, path: Path, name: str, asking: Request) ->
         return None
     if response is None or response.data is None:
         return None
-    return {
-        field: value for field, value in response.data.items() if field in path.answer and not path.answer[field].secret
-    }
+    return {field: value for field, value in response.data.items() if field in fields}
 
 
 PATHS = (

@@ -42,6 +42,8 @@ PROTECTED = [
     ("update", "sys/rotate"),
     ("update", "sys/seal"),
     ("update", "sys/step-down"),
+    *(("read", f"sys/usage/{report}") for report in ("callers", "denials", "growth", "stale")),
+    ("delete", "sys/usage/counters"),
 ]
 
 

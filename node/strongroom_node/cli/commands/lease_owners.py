@@ -11,6 +11,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.usage_reports import format_owner_name, format_time
 
 _COUNTS: Final = {
     "Tokens": "tokens",
@@ -69,15 +70,11 @@ def _list_owners(context: Context) -> int:
     if not owners:
         context.streams.print_line("There are no leases.")
         return OK
-    rows = [[owner["id"], _format_name(owner), *(f"{owner[name]:,}" for name in _COUNTS.values())] for owner in owners]
+    rows = [
+        [owner["id"], format_owner_name(owner), *(f"{owner[name]:,}" for name in _COUNTS.values())] for owner in owners
+    ]
     context.streams.print_table(("ID", "Owner", *_COUNTS), rows)
     return OK
-
-
-def _format_name(owner: dict[str, Any]) -> str:
-    """Name an owner. Several entities can share a role, so the entity is added to one."""
-    entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
-    return escape_controls(owner["name"] + entity)
 
 
 def _list_leases(context: Context, owner_id: str) -> int:
@@ -91,16 +88,12 @@ def _list_leases(context: Context, owner_id: str) -> int:
         [
             escape_controls(lease["lease_id"]),
             lease["type"],
-            *map(_format_time, (lease["issue_time"], lease["expire_time"])),
+            *map(format_time, (lease["issue_time"], lease["expire_time"])),
         ]
         for lease in leases
     ]
     context.streams.print_table(("Lease ID", "Type", "Issued", "Expires"), rows)
     return OK
-
-
-def _format_time(time: str | None) -> str:
-    return f"{time[:19]}Z" if time else "never"
 
 
 def _revoke_owner(context: Context) -> int:
@@ -137,7 +130,7 @@ def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:
         print_value(context, owner)
         return PENDING
     tokens = "" if keeps_tokens else f"{owner['tokens']:,} tokens with their child tokens, and "
-    context.streams.print_line(f"This would revoke {tokens}{owner['secrets']:,} secrets of {_format_name(owner)}.")
+    context.streams.print_line(f"This would revoke {tokens}{owner['secrets']:,} secrets of {format_owner_name(owner)}.")
     context.streams.print_line("To do it, repeat the command with -yes.")
     return PENDING
 

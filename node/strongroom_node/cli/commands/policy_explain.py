@@ -8,11 +8,20 @@ from strongroom_client.durations import SECOND
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
-from strongroom_node.cli.errors import OK, CommandFailed
+from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import read_file
+from strongroom_node.cli.usage_reports import (
+    LIMIT,
+    fetch_report,
+    format_owner_name,
+    format_period,
+    format_time,
+    read_period,
+    report_omitted,
+)
 
 DENIED: Final = 3
 """The exit code for a denied request; 1 and 2 mean that the command itself failed."""
@@ -21,12 +30,37 @@ _SKIP_REASONS: Final = {"expired": "expired", "template": "no template value"}
 
 
 def _explain_request(context: Context) -> int:
+    if context.flags.is_provided("since"):
+        return _explain_denials(context)
+    if len(context.arguments) < 2:
+        raise UsageFailed(f"Not enough arguments (expected 2, got {len(context.arguments)})")
+    if context.flags.is_provided("limit"):
+        raise UsageFailed("-limit needs -since")
     data = context.call("Error explaining the request", "PUT", "sys/explain", _build_body(context)).data()
     if context.format == "table":
         _print_explanation(context, data)
     else:
         print_value(context, data)
     return OK if data.get("allowed") else DENIED
+
+
+def _explain_denials(context: Context) -> int:
+    if context.arguments or any(context.flags.is_provided(flag.name) for flag in _REQUEST_FLAGS):
+        raise UsageFailed("-since explains the denials of all callers, and takes no request, token or policy")
+    data = fetch_report(context, "Error explaining denials", "GET", "sys/usage/denials", read_period(context))
+    if context.format != "table":
+        return print_value(context, data)
+    line, totals = context.streams.print_line, data["totals"]
+    line(f"{totals['requests']:,} requests were denied{format_period(data)}.")
+    for denial in data["denials"]:
+        request = f"{denial['operation']} {denial['path']}"
+        times = f"{denial['requests']:,} times, last at {format_time(denial['last_time'])}"
+        line("\n" + escape_controls(f"{format_owner_name(denial['caller'])}: {request} ({times})"))
+        line(escape_controls(f"    {'Not denied by the current policies. ' * denial['allowed']}{denial['summary']}"))
+        if denial["suggested_rule"]:
+            line(textwrap.indent(denial["suggested_rule"], "    "))
+    report_omitted(context, totals["hidden"], totals["requests"] - sum(one["requests"] for one in data["denials"]))
+    return OK
 
 
 def _build_body(context: Context) -> dict[str, Any]:
@@ -40,17 +74,18 @@ def _build_body(context: Context) -> dict[str, Any]:
         if flags.is_provided(name):
             body[name.replace("-", "_")] = flags.get_string(name)
     if flags.is_provided("token-file"):
-        body["token"] = _read_text(context, flags.get_string("token-file")).strip()
+        body["token"] = read_text(context, flags.get_string("token-file")).strip()
     if flags.is_provided("policy"):
         body["policies"] = flags.get_list("policy")
     if flags.is_provided("proposed"):
         body["proposed_policies"] = {
-            name: _read_text(context, file) for name, file in flags.get_pairs("proposed").items()
+            name: read_text(context, file) for name, file in flags.get_pairs("proposed").items()
         }
     return body
 
 
-def _read_text(context: Context, path: str) -> str:
+def read_text(context: Context, path: str) -> str:
+    """Return the text of a file, or of standard input for "-". Raises CommandFailed."""
     try:
         return context.streams.read_text() if path == "-" else decode_document(read_file(path), path)
     except ValueError as error:
@@ -87,6 +122,16 @@ def _format_rule(rule: dict[str, Any], effect: str) -> list[str]:
     ]
 
 
+_REQUEST_FLAGS: Final = (
+    Flag("accessor", "Explain for the token with this accessor."),
+    Flag("entity-id", "Explain for a token of this entity, with the policies of the entity and its groups."),
+    Flag("policy", "Explain for a token with this policy. Can be repeated.", kind="strings"),
+    Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. Can be repeated.", "key=value"),
+    Flag("remote-address", "Check this client address against the token's bound CIDRs."),
+    Flag("request-wrap-ttl", "The response wrapping TTL of the explained request.", kind="duration"),
+    Flag("token-file", 'Explain for the token in this file, or from standard input with "-".'),
+)
+
 EXPLAIN: Final = Command(
     "[options] OPERATION PATH [K=V...]",
     """Explains why policies allow or deny a request, without sending it, and suggests a rule
@@ -99,18 +144,18 @@ request is allowed, and 3 if it is denied.
 
 Explaining the request of another token, entity or policy needs sudo on sys/explain:
 
-    $ vault policy explain -policy=app -proposed=app=app.hcl list secret/metadata/team""",
+    $ vault policy explain -policy=app -proposed=app=app.hcl list secret/metadata/team
+
+With -since, it explains the most frequent recent denials of all callers instead. This
+needs sudo on sys/usage/denials:
+
+    $ vault policy explain -since=24h""",
     _explain_request,
     flags=(
         FORMAT,
-        Flag("accessor", "Explain for the token with this accessor."),
-        Flag("entity-id", "Explain for a token of this entity, with the policies of the entity and its groups."),
-        Flag("policy", "Explain for a token with this policy. Can be repeated.", kind="strings"),
-        Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. Can be repeated.", "key=value"),
-        Flag("remote-address", "Check this client address against the token's bound CIDRs."),
-        Flag("request-wrap-ttl", "The response wrapping TTL of the explained request.", kind="duration"),
-        Flag("token-file", 'Explain for the token in this file, or from standard input with "-".'),
+        *_REQUEST_FLAGS,
+        Flag("since", "Explain the denials of this period, such as 24h.", kind="duration"),
+        LIMIT,
     ),
-    arguments_min=2,
     arguments_max=MANY,
 )

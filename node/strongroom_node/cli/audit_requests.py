@@ -1,0 +1,101 @@
+"""Reduce audit logs to the distinct requests that `policy try` evaluates. No parameter, token or address is kept."""
+
+import gzip
+import json
+import os
+import zlib
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.cli.progress import ProgressLine
+
+LINE_BYTES_MAX: Final = 128 << 20
+"""Four times the largest request, whose strings an audit device replaces with longer hashes."""
+
+REQUESTS_MAX: Final = 2_000_000
+"""Distinct requests, which take about 1 GB of memory."""
+
+PATH_CHARACTERS_MAX: Final = 4096
+"""The server's limit."""
+
+_OPERATIONS: Final = frozenset({"read", "header", "list", "scan", "create", "update", "patch", "delete"})
+_GZIP_MAGIC: Final = b"\x1f\x8b"
+
+
+class _Request(NamedTuple):
+    caller: str
+    entity_id: str
+    policies: tuple[str, ...]
+    identity_policies: tuple[str, ...]
+    operation: str
+    path: str
+    allowed: bool
+
+
+def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict[str, Any]], str]:
+    """Return the distinct requests to the client's namespace, and the time of the first. Raises CommandFailed."""
+    namespace = context.flags.get_string("namespace").strip("/")
+    totals: dict[_Request, tuple[int, datetime]] = {}
+    first, malformed = datetime.max.replace(tzinfo=UTC), 0
+    for line in (line for file in files for line in _read_lines(context, file)):
+        try:
+            parsed = _parse_entry(line, "" if namespace == "root" else namespace)
+        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+            malformed += 1
+            continue
+        if parsed is not None:
+            request, time = parsed
+            count, last = totals.get(request, (0, time))
+            totals[request], first = (count + 1, max(last, time)), min(first, time)
+            if len(totals) > REQUESTS_MAX:
+                raise CommandFailed(f"The audit logs have over {REQUESTS_MAX:,} distinct requests. Split them.", 1)
+    if not totals:
+        raise CommandFailed(f"{', '.join(files)}: no authenticated request to this namespace in JSON format", 1)
+    if malformed:
+        context.streams.print_stderr(f"WARNING! {malformed:,} lines are not audit entries, and were skipped.")
+    requests = [{**one._asdict(), "requests": n, "last_time": last.isoformat()} for one, (n, last) in totals.items()]
+    return requests, first.isoformat()
+
+
+def _read_lines(context: Context, file: str) -> Iterator[bytes]:
+    try:
+        with open(file, "rb") as raw, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
+            size = os.fstat(raw.fileno()).st_size if raw.seekable() else 0
+            source = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(_GZIP_MAGIC) else raw
+            while line := source.readline(LINE_BYTES_MAX):
+                if size:
+                    progress.show_bar("Reading", raw.tell() / size)
+                if not line.isspace():
+                    yield line
+    except (OSError, EOFError, zlib.error) as error:
+        raise CommandFailed(f"Error reading {file}: {getattr(error, 'strerror', None) or error}", 1) from error
+
+
+def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | None:
+    """Parse a line, which may start with the device's prefix. Return None for an entry that is not evaluated.
+
+    Only response entries count: every request has one, whereas a denied request may lack a request entry.
+    """
+    entry = json.loads(line[line.index(b"{") :])
+    request, auth = entry["request"], entry.get("auth") or {}
+    if entry["type"] != "response" or request["operation"] not in _OPERATIONS or not request.get("client_token"):
+        return None
+    policies = auth.get("token_policies") or auth.get("policies")
+    if not policies or (request.get("namespace") or {}).get("path", "").strip("/") != namespace:
+        return None
+    metadata, path = auth.get("metadata") or {}, request["path"]
+    if not isinstance(path, str) or not 0 < len(path) <= PATH_CHARACTERS_MAX:
+        raise ValueError("invalid path")
+    role = metadata.get("role_name") or metadata.get("role")
+    return _Request(
+        f"{auth.get('display_name', '')}{f' role {role}' if role else ''}",
+        str(auth.get("entity_id", "")),
+        tuple(map(str, policies)),
+        tuple(map(str, auth.get("identity_policies") or ())),
+        request["operation"],
+        path,
+        bool((auth.get("policy_results") or {}).get("allowed", "permission denied" not in entry.get("error", ""))),
+    ), datetime.fromisoformat(entry["time"]).astimezone(UTC)

@@ -1,0 +1,75 @@
+"""`policy test`."""
+
+import os
+import time
+from collections.abc import Iterator
+from importlib import import_module
+from typing import Final
+
+from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.commands.policy_explain import read_text
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, CommandFailed
+from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+
+FAILED: Final = 1
+
+
+def _run_tests(context: Context) -> int:
+    assertions = import_module("strongroom_node.policy.assertions")  # server code, which no other command may load
+    files = {file: read_text(context, file) for path in context.arguments for file in _list_files(path)}
+    try:
+        report = assertions.run_policy_tests(files, time.time())
+    except assertions.TestsInvalid as error:
+        raise CommandFailed(escape_controls(f"Error: {error}"), FAILED) from error
+    if context.format != "table":
+        print_value(context, report)
+    else:
+        for failure in report["failures"]:
+            place = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
+            expectation = f'expected to {failure["expected"]} "{failure["request"]}"'
+            context.streams.print_line(escape_controls(f"FAIL {place}: {expectation}. {failure['summary']}"))
+        counts = f"{report['tests']:,} tests, {report['assertions']:,} assertions"
+        context.streams.print_line(f"{counts}, {len(report['failures']):,} failed.")
+    return FAILED if report["failures"] else OK
+
+
+def _list_files(path: str) -> Iterator[str]:
+    """Yield a file itself, or the HCL and JSON files at any depth of a directory."""
+    if not os.path.isdir(path):  # noqa: PTH112 -- pathlib costs 5 ms
+        yield os.path.normpath(path)
+        return
+    for folder, subfolders, names in os.walk(path, onerror=_raise_unreadable):
+        subfolders[:] = sorted(name for name in subfolders if not name.startswith("."))
+        for name in sorted(names):
+            if name.endswith((".hcl", ".json")) and not name.startswith("."):
+                yield os.path.normpath(os.path.join(folder, name))  # noqa: PTH118 -- as above
+
+
+def _raise_unreadable(error: OSError) -> None:
+    raise CommandFailed(f"Error reading {error.filename}: {(error.strerror or '').lower()}", FAILED) from error
+
+
+TEST: Final = Command(
+    "[options] PATH...",
+    """Checks policies against assertions, without a server. Each file, or each .hcl and .json
+file in a directory, is a policy that is named after the file, or holds tests:
+
+    test "app reads its own secrets" {
+      policies = ["app"]
+      allow    = ["read secret/data/app/db"]
+      deny     = ["write secret/data/app/db", "read secret/data/hr/db"]
+    }
+
+The exit code is 1 if an assertion fails or a file is invalid.
+
+    $ vault policy test policies/""",
+    _run_tests,
+    flags=(FORMAT,),
+    arguments_min=1,
+    arguments_max=MANY,
+    has_client=False,
+    completes="files",
+)

@@ -1,0 +1,113 @@
+"""`policy try`."""
+
+from collections import Counter
+from typing import Any, Final
+
+from strongroom_node.cli.audit_requests import read_audited_requests
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.policy_explain import DENIED, read_text
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls, format_table
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.usage_reports import (
+    LIMIT,
+    declare_since,
+    fetch_report,
+    format_owner_name,
+    format_period,
+    format_time,
+    read_period,
+    report_omitted,
+)
+
+BATCH_REQUESTS: Final = 500
+"""Half of the server's limit, so that a batch with the longest paths still fits into a body."""
+
+_DOING: Final = "Error trying the policy"
+_EFFECTS: Final = {"denied": "denied from now on", "unknown": "cannot be decided", "allowed": "allowed from now on"}
+
+
+def _try_policy(context: Context) -> int:
+    flags, (name, *files) = context.flags, context.arguments
+    if bool(files) == flags.get_bool("delete"):
+        raise UsageFailed("Give either the file with the new policy, or -delete")
+    if flags.is_provided("audit") and flags.is_provided("since"):
+        raise UsageFailed("-audit evaluates whole files, and cannot be combined with -since")
+    text = read_text(context, files[0]) if files else ""
+    if files and not text.strip():
+        raise UsageFailed(f"{files[0]} is empty. To try deleting the policy, use -delete")
+    proposal = {"proposed_policies": {name: text}}
+    if flags.is_provided("audit"):
+        data = _try_on_audit_logs(context, proposal)
+    else:
+        data = fetch_report(context, _DOING, "PUT", "sys/policies/try", proposal | read_period(context))
+    if context.format != "table":
+        print_value(context, data)
+    else:
+        _print_changes(context, name, data)
+    return DENIED if any(data["totals"][total] for total in ("denied", "unknown", "hidden")) else OK
+
+
+def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
+    """Evaluate the requests of audit logs in batches. The report has no `callers`, which batches would count twice."""
+    requests, start = read_audited_requests(context, context.flags.get_list("audit"))
+    totals: Counter[str] = Counter()
+    changes: list[dict[str, Any]] = []
+    with ProgressLine(context.streams.stderr) as progress:
+        for offset in range(0, len(requests), BATCH_REQUESTS):
+            progress.show_bar("Evaluating", offset / len(requests))
+            fields = {**proposal, "requests": requests[offset : offset + BATCH_REQUESTS], "limit": BATCH_REQUESTS}
+            data = fetch_report(context, _DOING, "PUT", "sys/policies/try", fields)
+            totals.update(data["totals"])
+            changes += data["changes"]
+    del totals["callers"]
+    changes.sort(key=lambda change: (list(_EFFECTS).index(change["effect"]), -change["requests"]))
+    return {"from": start, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
+
+
+def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
+    line, totals = context.streams.print_line, data["totals"]
+    line(escape_controls(f'Callers with "{name}" sent {totals["requests"]:,} requests{format_period(data)}.'))
+    line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECTS.items()) + ".")
+    if data["changes"]:
+        line()
+        rows = [
+            [
+                change["effect"],
+                format_owner_name(change["caller"]),
+                escape_controls(f"{change['operation']} {change['path']}"),
+                f"{change['requests']:,}",
+                format_time(change["last_time"], ""),
+                escape_controls(change["summary"]),
+            ]
+            for change in data["changes"]
+        ]
+        line(format_table(("Effect", "Caller", "Request", "Times", "Last", "Reason"), rows))
+    unlisted = sum(totals[effect] for effect in _EFFECTS) - sum(change["requests"] for change in data["changes"])
+    report_omitted(context, totals["hidden"], totals["hidden"] + unlisted)
+
+
+TRY: Final = Command(
+    "[options] NAME [PATH]",
+    """Shows which recent requests would be denied or allowed if a policy had the rules in a
+file, or in standard input with "-". It changes nothing. The exit code is 3 if a request
+would be denied, or could not be decided or evaluated. Needs sudo on sys/policies/try,
+and update on the policy.
+
+    $ vault policy try app app.hcl
+    $ vault policy try -delete -audit=audit.log legacy""",
+    _try_policy,
+    flags=(
+        FORMAT,
+        Flag("audit", "Evaluate this JSON audit log, plain or gzipped, instead. Can be repeated.", kind="strings"),
+        Flag("delete", "Try deleting the policy.", kind="bool"),
+        LIMIT,
+        declare_since("720h"),
+    ),
+    arguments_min=1,
+    arguments_max=2,
+    completes="files",
+)

@@ -1,0 +1,69 @@
+"""`policy who`."""
+
+from typing import Any, Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK
+from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.usage_reports import (
+    LIMIT,
+    declare_since,
+    fetch_report,
+    format_owner_name,
+    format_period,
+    format_time,
+    read_period,
+)
+
+
+def _find_holders(context: Context) -> int:
+    operation, path = context.arguments
+    fields = {"operation": operation, "path": path, **read_period(context)}
+    data = fetch_report(context, "Error finding who may send the request", "PUT", "sys/who", fields)
+    if context.format != "table":
+        return print_value(context, data)
+    streams, totals = context.streams, data["totals"]
+    if data["policies"]:
+        rows = [[one["name"], str(one["line"]), one["path"], one["access"]] for one in data["policies"]]
+        _print_table(context, ("Policy", "Line", "Path", "Access"), rows)
+    else:
+        streams.print_line('No policy but "root" allows this request.\n')
+    if data["holders"]:
+        rows = [[one["path"], ", ".join(one["policies"]), one["access"], *_format_use(one)] for one in data["holders"]]
+        _print_table(context, ("Holder", "Policies", "Access", "Requests", "Last"), rows)
+    if data["callers"]:
+        rows = [[format_owner_name(one), *_format_use(one)] for one in data["callers"]]
+        _print_table(context, ("Caller", "Requests", "Last"), rows)
+    if data["has_usage"]:
+        streams.print_line(f"{totals['callers']:,} callers sent this request{format_period(data)}.")
+    if totals["hidden_holders"]:
+        streams.print_stderr(f"{totals['hidden_holders']:,} holders are not listed: this token may not see them.")
+    if totals["holders"] > len(data["holders"]) or totals["callers"] > len(data["callers"]):
+        streams.print_stderr("Not all holders and callers are listed. Raise -limit to see more.")
+    return OK
+
+
+def _print_table(context: Context, header: tuple[str, ...], rows: list[list[str]]) -> None:
+    context.streams.print_table(header, [list(map(escape_controls, row)) for row in rows])
+    context.streams.print_line()
+
+
+def _format_use(row: dict[str, Any]) -> list[str]:
+    return ["" if row["requests"] is None else f"{row['requests']:,}", format_time(row["last_time"], "")]
+
+
+WHO: Final = Command(
+    "[options] OPERATION PATH",
+    """Shows the policies that allow a request, the roles, users, groups and entities that hold
+them, and the callers that sent it. OPERATION and PATH are those of "policy explain".
+Needs sudo on sys/who.
+
+    $ vault policy who read secret/data/team/db""",
+    _find_holders,
+    flags=(FORMAT, LIMIT, declare_since("720h")),
+    arguments_min=2,
+    arguments_max=2,
+)

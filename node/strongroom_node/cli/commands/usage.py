@@ -1,0 +1,139 @@
+"""`usage callers`, `growth` and `stale`."""
+
+from typing import Any, Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_response_warnings, print_value
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.usage_reports import (
+    LIMIT,
+    declare_since,
+    fetch_report,
+    format_owner_name,
+    format_period,
+    format_time,
+    read_period,
+)
+
+PAGE_RESULTS: Final = 1000
+"""The server's maximum per response."""
+
+FREQUENT_LOGINS_MIN: Final = 100
+"""Fewer logins are no load, however few requests follow each."""
+
+_COUNTS: Final = {
+    "Requests": "requests",
+    "Denied": "denied",
+    "Logins": "logins",
+    "Tokens Created": "tokens_created",
+    "Live Tokens": "live_tokens",
+    "Live Secrets": "live_secrets",
+}
+
+
+def _report_callers(context: Context) -> int:
+    data = fetch_report(context, "Error listing callers", "GET", "sys/usage/callers", read_period(context))
+    if context.format != "table":
+        return print_value(context, data)
+    callers = data["callers"]
+    context.streams.print_line(f"{len(callers):,} of {data['total_callers']:,} callers{format_period(data)}:\n")
+    rows = [[one["id"], format_owner_name(one), *(f"{one[name]:,}" for name in _COUNTS.values())] for one in callers]
+    context.streams.print_table(("ID", "Caller", *_COUNTS), rows)
+    for caller in callers:
+        if caller["logins"] >= FREQUENT_LOGINS_MIN and caller["requests"] <= 2 * caller["logins"]:
+            advice = "logs in for almost every request. It should reuse its token, or use batch tokens."
+            context.streams.print_line(f"\n{format_owner_name(caller)} {advice}")
+    return OK
+
+
+def _report_growth(context: Context) -> int:
+    data = fetch_report(context, "Error reporting growth", "GET", "sys/usage/growth", read_period(context))
+    if context.format != "table":
+        return print_value(context, data)
+    context.streams.print_line(f"Changes{format_period(data)}:\n" if data["from"] else "There is no census yet.\n")
+    rows = [
+        [
+            group["kind"],
+            escape_controls(group["path"]),
+            f"{group['size']:,}",
+            "" if group["change"] is None else f"{group['change']:+,}",
+            f"{group['owner_share']:.0%} {format_owner_name(group['owner'])}" if group["owner"] else "",
+        ]
+        for group in data["groups"]
+    ]
+    context.streams.print_table(("Kind", "Path", "Number", "Change", "Newest Belong To"), rows)
+    return OK
+
+
+def _report_stale(context: Context) -> int:
+    data, limit = _fetch_stale_secrets(context), context.flags.get_int("limit")
+    if context.format != "table":
+        print_value(context, data)
+    elif data["results"]:
+        unread = f"none since {data['counting_began'][:10]}" if data["counting_began"] else "unknown"
+        rows = [
+            [escape_controls(one["path"]), format_time(one["updated_time"], ""), one["last_read"] or unread]
+            for one in data["results"]
+        ]
+        context.streams.print_table(("Path", "Updated", "Last Read"), rows)
+    else:
+        context.streams.print_line("No secret that this token may see is stale.")
+    if data["truncated"]:
+        context.streams.print_stderr(f"Stopped after {limit} results. Use -limit=0 to see all.")
+    return OK
+
+
+def _fetch_stale_secrets(context: Context) -> dict[str, Any]:
+    """Follow the cursors until `-limit` results (0: all) have arrived."""
+    limit, results, cursor = context.flags.get_int("limit"), list[dict[str, Any]](), ""
+    query = {"days": str(context.flags.get_int("days")), "path": "".join(context.arguments)}
+    with ProgressLine(context.streams.stderr) as progress:
+        while True:
+            page = {"after": cursor, "limit": str(min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS)}
+            response = context.call("Error listing stale secrets", "GET", "sys/usage/stale", query=query | page)
+            if not cursor:
+                print_response_warnings(context, response)
+            data = response.data()
+            results, cursor = results + data["results"], data["next"]
+            if not cursor or 0 < limit <= len(results):
+                return {"counting_began": data["counting_began"], "results": results, "truncated": bool(cursor)}
+            progress.show_count("Scanning secrets", len(results), "stale")
+
+
+CALLERS: Final = Command(
+    "[options]",
+    """Lists the callers with the most requests, logins and live leases. The IDs are those of
+"lease owners". Needs sudo on sys/usage/callers.
+
+    $ vault usage callers -since=1h""",
+    _report_callers,
+    flags=(FORMAT, LIMIT, declare_since("24h")),
+)
+GROWTH: Final = Command(
+    "[options]",
+    """Shows how the numbers of tokens, leases, KV secrets and entities have changed, and who
+holds most of the new tokens and leases. Needs sudo on sys/usage/growth.
+
+    $ vault usage growth -since=168h""",
+    _report_growth,
+    flags=(FORMAT, LIMIT, declare_since("24h")),
+)
+STALE: Final = Command(
+    "[options] [PATH]",
+    """Lists the KV secrets that were neither read nor written for some days, in one mount or
+folder, or in all. An application with a cache may still depend on them. It lists only
+secrets that the token may see, and needs sudo on sys/usage/stale.
+
+    $ vault usage stale -days=365 secret/""",
+    _report_stale,
+    flags=(
+        FORMAT,
+        Flag("days", "Days without a read or write.", kind="uint", default="90"),
+        Flag("limit", "Maximum number of results; 0 for all.", kind="uint", default="1000"),
+    ),
+    arguments_max=1,
+)

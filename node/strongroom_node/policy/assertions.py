@@ -1,0 +1,173 @@
+"""Run `policy test`: check policy files against assertions about requests. No I/O, and no server is needed."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from strongroom_node import hcl
+from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
+from strongroom_node.policy.builtin import BUILTIN_TEXTS, IMMUTABLE
+from strongroom_node.policy.explain import Query, explain, is_allowed
+from strongroom_node.policy.parse import PolicyInvalid, parse_policy
+from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.summary import summarize
+from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
+from strongroom_node.sdk.request import LISTS, Operation
+
+EXPLAINED_FAILURES_MAX: Final = 100
+"""An explanation visits every rule, so further failures are reported without one."""
+
+_OPERATIONS: Final = {
+    **{name: (Operation(name),) for name in ("read", "list", "scan", "create", "update", "patch", "delete")},
+    "write": (Operation.CREATE, Operation.UPDATE),
+}
+
+
+class TestsInvalid(ValueError):
+    """A file is neither a valid policy nor valid tests. The message names the file."""
+
+    __test__ = False  # for pytest
+
+
+class _Alias(msgspec.Struct, forbid_unknown_fields=True):
+    id: str = ""
+    name: str = ""
+    metadata: dict[str, str] = {}
+    custom_metadata: dict[str, str] = {}
+
+
+class _Group(msgspec.Struct, forbid_unknown_fields=True):
+    id: str = ""
+    metadata: dict[str, str] = {}
+
+
+class _Identity(msgspec.Struct, forbid_unknown_fields=True):
+    """Aliases are keyed by mount accessor, and groups by name."""
+
+    id: str = ""
+    name: str = ""
+    metadata: dict[str, str] = {}
+    aliases: dict[str, _Alias] = {}
+    groups: dict[str, _Group] = {}
+
+
+class _TestBody(msgspec.Struct, forbid_unknown_fields=True):
+    policies: list[str]
+    allow: list[str] = []
+    deny: list[str] = []
+    identity: _Identity | None = None
+
+
+class _Test(NamedTuple):
+    file: str
+    line: int
+    name: str
+    body: _TestBody
+
+    @property
+    def location(self) -> str:
+        return f'{self.file}:{self.line}: test "{self.name}"'
+
+
+def run_policy_tests(files: Mapping[str, str], now: float) -> dict[str, Any]:
+    """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid."""
+    policies, tests = _parse_files(files)
+    if not tests:
+        raise TestsInvalid('no file has a block such as test "name" { policies = ["app"] allow = ["read a/b"] }')
+    failures: list[dict[str, Any]] = []
+    assertions, policy_set = 0, PolicySet(())
+    for test in tests:
+        selected = _select_policies(test, policies)
+        policy_set = policy_set if policy_set.policies == selected else PolicySet(selected)
+        identity = _build_identity(test.body.identity)
+        acl = policy_set.compile_acl(identity, now)
+        for expected, text in (*(("allow", text) for text in test.body.allow), *(("deny", t) for t in test.body.deny)):
+            assertions += 1
+            query = _find_violating_query(acl, _parse_request(test, text), is_expected=expected == "allow")
+            if query is not None:
+                is_explained = len(failures) < EXPLAINED_FAILURES_MAX
+                summary = summarize(explain(selected, query, identity, now, acl)) if is_explained else ""
+                place = {"file": test.file, "line": test.line, "test": test.name}
+                failures.append({**place, "expected": expected, "request": text, "summary": summary})
+    return {"tests": len(tests), "assertions": assertions, "failures": failures}
+
+
+def _find_violating_query(acl: ACL, query: Query, *, is_expected: bool) -> Query | None:
+    """Return the first operation with the wrong decision: a denied write must be denied as create and as update."""
+    for operation in query.operations:
+        if is_allowed(acl, query, operation) != is_expected:
+            return Query((operation,), query.path, query.parameters, needs_sudo=query.needs_sudo)
+    return None
+
+
+def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Test]]:
+    policies: dict[str, Policy] = {}
+    tests: list[_Test] = []
+    for file, text in files.items():
+        name = file.replace("\\", "/").rpartition("/")[2].lower().removesuffix(".hcl").removesuffix(".json")
+        try:
+            tree = hcl.parse(text)
+            if tree.named("test"):
+                tests += _parse_tests(file, tree)
+            elif name in policies or name in IMMUTABLE:
+                raise TestsInvalid(f'{file}: a policy named "{name}" exists already')
+            else:
+                policies[name] = parse_policy(name, text)
+        except (hcl.HCLError, PolicyInvalid) as error:
+            raise TestsInvalid(f"{file}: {error}") from None
+    return policies, tests
+
+
+def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
+    for item in tree.items:
+        if item.name != "test" or isinstance(item.value, hcl.Literal):
+            raise TestsInvalid(f"{file}:{item.position.line}: a file with tests can hold only test blocks")
+    for block in hcl.blocks(tree, "test"):
+        test = _Test(file, block.position.line, " ".join(block.labels), _TestBody([]))
+        try:
+            test = test._replace(body=msgspec.convert(hcl.to_plain(block.body), _TestBody))
+        except msgspec.ValidationError as error:
+            raise TestsInvalid(f"{test.location}: {error}") from None
+        if not (test.body.allow or test.body.deny):
+            raise TestsInvalid(f"{test.location} asserts nothing: add allow or deny")
+        yield test
+
+
+def _select_policies(test: _Test, policies: Mapping[str, Policy]) -> tuple[Policy, ...]:
+    selected = []
+    for name in dict.fromkeys(name.lower() for name in test.body.policies):
+        if name in policies:
+            selected.append(policies[name])
+        elif name in BUILTIN_TEXTS:
+            selected.append(Policy(name, ()) if name == ROOT_POLICY else parse_policy(name, BUILTIN_TEXTS[name]))
+        else:  # a misspelled name would make every deny assertion pass
+            raise TestsInvalid(f'{test.location}: no file holds the policy "{name}"')
+    return tuple(selected)
+
+
+def _build_identity(identity: _Identity | None) -> IdentityContext | None:
+    if identity is None:
+        return None
+    aliases = tuple(
+        AliasContext(alias.id, alias.name, accessor, alias.metadata, alias.custom_metadata)
+        for accessor, alias in identity.aliases.items()
+    )
+    groups = tuple(GroupContext(group.id, name, group.metadata) for name, group in identity.groups.items())
+    return IdentityContext(identity.id, identity.name, identity.metadata, aliases, groups)
+
+
+def _parse_request(test: _Test, text: str) -> Query:
+    """Parse `[sudo] OPERATION PATH [KEY=VALUE...]`."""
+    words = text.split()
+    needs_sudo = words[:1] == ["sudo"]
+    name, path, *pairs = [*words[needs_sudo:], "", ""][: max(2, len(words) - needs_sudo)]
+    if name not in _OPERATIONS or not path or not all("=" in pair for pair in pairs):
+        raise TestsInvalid(
+            f'{test.location}: "{text}" must be "[sudo] OPERATION PATH [KEY=VALUE...]", with one of the operations '
+            + ", ".join(_OPERATIONS)
+        )
+    operations, path = _OPERATIONS[name], path.removeprefix("/")
+    if operations[0] in LISTS:
+        path = path.removesuffix("/") + "/"
+    return Query(operations, path, dict(pair.split("=", 1) for pair in pairs), needs_sudo=needs_sudo)

@@ -1,0 +1,68 @@
+"""Decide what a list of policies means for one request, for `sys/who`. No I/O."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.explain import Query, matches_pattern
+from strongroom_node.policy.impact import decide_without_parameters
+from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.policy.template import IdentityContext
+
+
+class Access(StrEnum):
+    """Whether the holder of some policies may send a request."""
+
+    ALLOWED = "allowed"
+    CONSTRAINED = "constrained"
+    """Only with certain parameters or wrapping."""
+    TEMPLATED = "templated"
+    """Only with certain identities."""
+    OVERRIDDEN = "overridden"
+    """One of the policies may allow the request, but together, or with this identity, they do not."""
+
+
+def reduce_policy(policy: Policy, query: Query) -> Policy:
+    """Return a policy with only the rules that can match a query. It decides the query as the whole policy does."""
+    return Policy(policy.name, tuple(rule for rule in policy.rules if _can_match(rule, query)))
+
+
+def _can_match(rule: PathRule, query: Query) -> bool:
+    """Return whether a rule matches for some identity. A template stands for part of a segment, or for all of it."""
+    pattern, path = rule.path, query.canonicalize(query.path)
+    if rule.is_templated:
+        first, *rest = pattern.split("{{")
+        if not path.startswith(query.canonicalize(first.partition("+")[0])):
+            return False
+        pattern = "{{".join([first, *(piece.partition("}}")[2] for piece in rest)])
+        pattern = "/".join(_widen_segment(segment) for segment in pattern.split("/"))
+        if pattern.endswith("+*"):
+            pattern = pattern.removesuffix("+*") + "*"
+    return matches_pattern(query.canonicalize(pattern), query.operations[0], path)
+
+
+def _widen_segment(segment: str) -> str:
+    if "{{" not in segment:
+        return segment
+    return "+*" if segment.endswith("*") else "+"
+
+
+def decide_access(
+    policies: Sequence[Policy], query: Query, identity: IdentityContext | None, now: float
+) -> Access | None:
+    """Return the access that reduced policies give to any operation of a query, or None if they give none.
+
+    Without `identity`, a templated rule is assumed to match for some callers.
+    """
+    acl = compile_policies(policies, now, identity)
+    decisions = [decide_without_parameters(acl, query, operation) for operation in query.operations]
+    if any(decision is True for decision in decisions):
+        return Access.ALLOWED
+    if any(decisions):
+        return Access.CONSTRAINED
+    wanted = sum({capability.REQUIRED[operation] for operation in query.operations})
+    rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires <= now)
+    if identity is None and any(rule.is_templated and rule.capabilities & wanted for rule in rules):
+        return Access.TEMPLATED
+    return None

@@ -1,0 +1,76 @@
+"""Decide how a policy change affects a request whose parameters are unknown. No I/O."""
+
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Any
+
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.explain import Query
+from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.sdk.request import Operation
+
+
+class Effect(StrEnum):
+    """What happens to a request after the change."""
+
+    DENIED = "denied"
+    ALLOWED = "allowed"
+    UNKNOWN = "unknown"
+
+
+def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> bool | dict[str, Any]:
+    """Return whether a request is allowed, or the constraints on its parameters or wrapping that decide."""
+    if acl.is_root:
+        return True
+    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    permission = acl.find_permission(operation, query.canonicalize(query.path))
+    required = capability.REQUIRED[operation] | (capability.SUDO if query.needs_sudo else 0)
+    if permission is None or permission.bits & required != required:
+        return False
+    if not permission.is_constrained(operation):
+        return True
+    return {**permission.describe(), "capabilities": None, "pagination_limit": permission.page_limit}
+
+
+def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -> Effect | None:
+    """Return the effect on a query of one operation, or None if there is none.
+
+    `was_allowed` is the recorded decision. It stands in for the current one where constraints decide.
+    """
+    old, new = (decide_without_parameters(acl, query, query.operations[0]) for acl in (before, after))
+    if old == new:
+        return None
+    if not isinstance(new, bool):
+        return Effect.UNKNOWN
+    if new == (old if isinstance(old, bool) else was_allowed):
+        return None
+    return Effect.ALLOWED if new else Effect.DENIED
+
+
+def assess_denial_change(before: ACL, after: ACL, path: str) -> Effect | None:
+    """Return the effect on a path that needs no policy, but that a `deny` forbids."""
+    old, new = (acl.check(Operation.UPDATE, path).capability_bits & capability.DENY for acl in (before, after))
+    return None if old == new else Effect.DENIED if new else Effect.ALLOWED
+
+
+def list_changed_patterns(before: Iterable[Policy], after: Iterable[Policy]) -> set[str]:
+    """Return the paths of the rules that were added, removed or modified."""
+    old, new = _group_rules(before), _group_rules(after)
+    return {key[1] for key in old.keys() | new.keys() if old.get(key) != new.get(key)}
+
+
+def _group_rules(policies: Iterable[Policy]) -> dict[tuple[str, str], list[PathRule]]:
+    groups: dict[tuple[str, str], list[PathRule]] = {}
+    for policy in policies:
+        for rule in policy.rules:
+            groups.setdefault((policy.name, rule.path), []).append(rule)
+    return groups
+
+
+def distinguishes_below(pattern: str, prefix: str) -> bool:
+    """Return whether a rule may match some paths with a prefix, but not all of them."""
+    literal = pattern.partition("+")[0].partition("{{")[0].removesuffix("*")
+    if pattern == literal + "*" and prefix.startswith(literal):
+        return False
+    return literal.startswith(prefix) or (pattern != literal and prefix.startswith(literal))

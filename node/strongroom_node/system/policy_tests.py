@@ -1,0 +1,45 @@
+"""`sys/policies/test`: run policy tests for clients that lack the CLI."""
+
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.policy.assertions import TestsInvalid, run_policy_tests
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+BODY_BYTES_MAX: Final = 256 << 10
+"""Every test may compile every policy, so the work grows with the square of the size. The CLI has no such limit."""
+
+
+async def run_tests(engine: "SystemEngine", request: Request) -> Response:
+    """Run the tests among the files. No stored policy is read."""
+    files = request.get("files", {})
+    if not all(isinstance(text, str) for text in files.values()):
+        raise BadRequest("files must map file names to their texts")
+    try:
+        return Response(data=await engine.system.run_long(run_policy_tests, files, engine.parts.now()))
+    except TestsInvalid as error:
+        raise BadRequest(str(error)) from None
+
+
+PATHS: Final = (
+    Path(
+        "policies/test",
+        fields={"files": Map("Texts of policies and tests, by file name.", required=True, max_length=BULK_LENGTH_MAX)},
+        update=run_tests,
+        where=Where.ANY,
+        in_namespaces=True,
+        body_bytes_max=BODY_BYTES_MAX,
+        answer={
+            "tests": Int("The number of tests."),
+            "assertions": Int("The number of requests that were checked."),
+            "failures": AnyValue("Failures, with file, line, test, expected, request and summary."),
+        },
+        help="Check policies against assertions about requests.",
+    ),
+)

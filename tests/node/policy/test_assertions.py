@@ -1,0 +1,101 @@
+"""`policy test` checks policy files against assertions, without a server."""
+
+import io
+import json
+
+import pytest
+from support.node import running_node
+
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
+from strongroom_node.policy.assertions import TestsInvalid, run_policy_tests
+from strongroom_node.sdk.errors import BadRequest
+
+APP = """path "secret/data/app/*" { capabilities = ["read", "create"] }
+path "secret/data/{{identity.entity.name}}/{{identity.groups.names.ops.metadata.zone}}" { capabilities = ["read"] }
+path "secret/data/{{identity.entity.aliases.auth_x.name}}" { capabilities = ["list"] }
+path "pki/issue/web" {
+  capabilities = ["update"]
+  allowed_parameters = { "common_name" = ["*.example.com"] }
+}
+path "sys/audit" { capabilities = ["read"] }
+"""
+PASSING = """test "app" {
+  policies = ["App", "default"]
+  identity {
+    name = "alice"
+    groups "ops" { metadata = { zone = "eu" } }
+    aliases "auth_x" { name = "al" }
+  }
+  allow = ["read secret/data/alice/eu", "list secret/data/al", "update pki/issue/web common_name=a.example.com",
+           "read auth/token/lookup-self", "read /sys/audit"]
+  deny  = ["write secret/data/hr", "update pki/issue/web common_name=evil.test", "sudo read sys/audit"]
+}
+"""
+FAILING = '\ntest "no writes" { policies = ["app"] deny = ["write secret/data/app/db"] }'
+
+
+def test_templates_parameters_and_sudo_are_evaluated():
+    assert run_policy_tests({"dir/app.hcl": APP, "t.hcl": PASSING}, 0) == {"tests": 1, "assertions": 8, "failures": []}
+
+
+def test_a_write_counts_as_allowed_only_with_both_and_as_denied_only_with_neither():
+    for text in (FAILING, FAILING.replace("deny", "allow")):
+        [failure] = run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)["failures"]
+        assert (failure["test"], failure["line"]) == ("no writes", 2)
+        assert 'policy "app", line 1' in failure["summary"]
+
+
+def test_tests_in_json():
+    text = json.dumps({"test": {"root": {"policies": ["root"], "allow": ["sudo delete a"]}}})
+    assert run_policy_tests({"t.json": text}, 0) == {"tests": 1, "assertions": 1, "failures": []}
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (FAILING.replace('"app"', '"ap"'), 't.hcl:2: test "no writes": no file holds the policy "ap"'),
+        (FAILING.replace("deny", "denny"), "unknown field `denny`"),
+        (FAILING.replace("write ", "fly "), "must be"),
+        (FAILING.replace("write secret/data/app/db", ""), "must be"),
+        (FAILING.replace("app/db", "app/db junk"), "must be"),
+        ('test "x" { policies = ["app"] }', "asserts nothing"),
+        (FAILING + "\n" + APP, "t.hcl:3: a file with tests can hold only test blocks"),
+        ("test {", "t.hcl: At 1:"),
+        ('path "a" { capabilities = ["fly"] }', "t.hcl: failed to parse policy"),
+        ("", "no file has a block"),
+    ],
+)
+def test_mistakes_are_errors_and_never_passing_tests(text, message):
+    with pytest.raises(TestsInvalid, match=message):
+        run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)
+
+
+def test_two_policies_with_one_name_are_rejected():
+    with pytest.raises(TestsInvalid, match="exists already"):
+        run_policy_tests({"a/app.hcl": APP, "b/App.json": "{}", "t.hcl": PASSING}, 0)
+
+
+def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
+    def run_command(*words):
+        out = io.StringIO()
+        return run(["policy", "test", *map(str, words)], {}, Streams(io.BytesIO(), out, out)), out.getvalue()
+
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "app.hcl").write_bytes(b"\xef\xbb\xbf" + APP.replace("\n", "\r\n").encode())
+    (tmp_path / "tests" / "app.hcl").write_text(PASSING)
+    assert run_command(tmp_path) == (0, "1 tests, 8 assertions, 0 failed.\n")
+    (tmp_path / "more.hcl").write_text(FAILING)
+    code, text = run_command(tmp_path)
+    assert code == 1
+    assert 'more.hcl:2: test "no writes": expected to deny "write secret/data/app/db". Allowed by policy' in text
+    assert len(json.loads(run_command("-format=json", tmp_path)[1])["failures"]) == 1
+    assert run_command(tmp_path / "absent.hcl")[0] == 1
+
+
+async def test_the_api_gives_the_same_report():
+    files = {"app.hcl": APP, "t.hcl": FAILING}
+    async with running_node() as node:
+        assert (await node.ask("update", "sys/policies/test", files=files)).data == run_policy_tests(files, 0)
+        for invalid in ({"t.hcl": FAILING}, {"t.hcl": 1}):
+            assert isinstance(await node.refusal("update", "sys/policies/test", files=invalid), BadRequest)

@@ -1,0 +1,103 @@
+"""`sys/who` lists the policies that allow a request, their holders, and the callers that sent it."""
+
+import pytest
+from support.node import running_node
+from support.usage import create_operator, log_in, rule, send
+
+from strongroom_node.sdk.errors import PermissionDenied
+
+PATH = "secret/data/team/db"
+
+
+async def find_who(node, token="root", path=PATH, **fields):
+    return (await node.ask("update", "sys/who", token, path=path, **fields)).data
+
+
+def index_holders(data):
+    return {holder["path"]: (holder["access"], holder["requests"]) for holder in data["holders"]}
+
+
+async def test_policies_with_their_lines_and_kinds_of_access(node):
+    await node.policy("plain", rule("sys/x", "read") + rule("secret/data/team/*", "read"))
+    await node.policy("narrowed", rule("secret/*", "read") + rule(PATH, "list"))
+    await node.policy("wrapped", rule(PATH, "read", extra='min_wrapping_ttl = "1s"'))
+    await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))
+    await node.policy("elsewhere", rule("secret/data/{{identity.entity.name}}/api", "read"))
+    await node.policy("writer", rule(PATH, "create"))
+    policies = {one["name"]: (one["access"], one["line"]) for one in (await find_who(node))["policies"]}
+    assert policies == {"plain": ("allowed", 2), "wrapped": ("constrained", 1), "own": ("templated", 1)}
+    assert [one["name"] for one in (await find_who(node, operation="write"))["policies"]] == ["writer"]
+
+
+async def test_roles_groups_and_entities_with_their_requests(node):
+    await node.policy("app", rule("secret/data/team/*", "read"))
+    await node.policy("block", rule(PATH, "deny"))
+    await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))
+    web, member = await log_in(node, "web", "app"), await log_in(node, "plain")
+    await log_in(node, "backup", "app")
+    await send(node, "read", PATH, await log_in(node, "blocked", "app", "block"))
+    await node.ask("update", "auth/token/roles/ci", allowed_policies=["block"], allowed_policies_glob=["ap*"])
+    entity_id = node.core.parts.tokens.lookup(member).entity_id
+    inner = (await node.ask("update", "identity/group", name="inner", member_entity_ids=[entity_id])).data["id"]
+    await node.ask("update", "identity/group", name="platform", policies=["app"], member_group_ids=[inner])
+    for name in ("team", "hr"):
+        await node.ask("update", "identity/entity", name=name, policies=["own"])
+    for token in (web, web, member, "root"):
+        await send(node, "read", PATH, token)
+    data = await find_who(node)
+    assert index_holders(data) == {
+        "auth/approle/role/web": ("allowed", 2),
+        "auth/approle/role/backup": ("allowed", 0),
+        "auth/approle/role/blocked": ("overridden", 0),
+        "auth/token/roles/ci": ("allowed", 0),
+        "identity/group/name/platform": ("allowed", 1),
+        "identity/entity/name/team": ("allowed", 0),
+        "identity/entity/name/hr": ("overridden", 0),
+    }
+    assert {caller["name"]: caller["requests"] for caller in data["callers"]} == {
+        "auth/approle/ role web": 2,
+        "auth/approle/ role plain": 1,
+        "auth/token/ token [root]": 1,
+    }
+
+
+@pytest.mark.integration
+async def test_users_and_group_mappings_of_auth_methods(node):
+    await node.policy("app", rule(PATH, "read"))
+    for kind in ("userpass", "ldap", "github"):
+        await node.ask("update", f"sys/auth/{kind}", type=kind)
+    await node.ask("update", "auth/userpass/users/bob", password="p", token_policies=["app"])
+    await node.ask("update", "auth/ldap/groups/ops", policies=["app"])
+    await node.ask("update", "auth/github/map/teams/dev", value="x,app")
+    login = await node.ask("update", "auth/userpass/login/Bob", "", password="p")
+    await send(node, "read", PATH, login.auth.client_token)
+    assert index_holders(await find_who(node)) == {
+        "auth/userpass/users/bob": ("allowed", 1),
+        "auth/ldap/groups/ops": ("allowed", None),
+        "auth/github/map/teams/dev": ("allowed", None),
+    }
+
+
+async def test_hidden_paths_show_no_requests_and_hidden_holders_no_names(node):
+    await node.policy("app", rule("secret/*", "read"))
+    await send(node, "read", PATH, await log_in(node, "marked", "app"))
+    await log_in(node, "open", "app")
+    operator = await create_operator(node, rule("auth/approle/role/open", "read"))
+    data = await find_who(node, operator)
+    assert data == await find_who(node, operator, "secret/data/team/missing") | {"path": PATH}
+    assert index_holders(data) == {"auth/approle/role/open": ("allowed", None)}
+    assert data["totals"]["hidden_holders"] == 1
+    assert "marked" not in repr(data)
+
+
+async def test_it_needs_sudo(node):
+    await node.policy("operator", rule("sys/who", "update"))
+    with pytest.raises(PermissionDenied):
+        await find_who(node, await node.token("operator"))
+
+
+async def test_holders_are_listed_without_usage_tracking():
+    async with running_node(tracks_usage=False) as node:
+        await node.policy("app", rule(PATH, "read"))
+        await log_in(node, "web", "app")
+        assert index_holders(await find_who(node)) == {"auth/approle/role/web": ("allowed", None)}
