@@ -56,5 +56,6 @@ server:
         telemetry { unauthenticated_metrics_access = true }
       }
 
+      undo_window = "72h"
       telemetry { disable_hostname = true }
       service_registration "kubernetes" {}

@@ -71,5 +71,6 @@ server:
         }
 
         audit_file_dirs = ["/vault/audit"]
+        undo_window = "72h"
         telemetry { disable_hostname = true }
         service_registration "kubernetes" {}

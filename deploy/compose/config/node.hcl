@@ -18,4 +18,5 @@ listener "tcp" {
 
 audit_file_dirs = ["/vault/logs"]
 log_format      = "json"
+undo_window     = "72h"
 telemetry { disable_hostname = true }

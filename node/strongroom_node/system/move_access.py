@@ -18,8 +18,8 @@ class MoveAuthorizer:
     def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool) -> None:
         self._caller, self._source, self._target, self._is_copy = caller, source, target, is_copy
         self._filter = SecretFilter(caller.acl, source.engine.mount.path, is_versioned=True)
-        self._allowed_folder: tuple[str, bool] | None = None
-        """The latest folder whose secrets all have the same rules, and whether deleted versions may move too."""
+        self._allowed_folder: str | None = None
+        """The latest folder that passed and whose secrets all have the same rules."""
 
     def require_locations(self) -> None:
         """Check what does not depend on the store, so that these errors reveal nothing about it.
@@ -35,7 +35,7 @@ class MoveAuthorizer:
         """Check one secret. `has_deleted` says whether it has versions that could be undeleted."""
         caller, source, target = self._caller, self._source, self._target
         folder = name[: name.rfind("/") + 1]
-        if caller.acl.is_root or self._allowed_folder in {(folder, True), (folder, has_deleted)}:
+        if caller.acl.is_root or (folder == self._allowed_folder and not has_deleted):
             return
         if self._filter.check(name) is Visibility.HIDDEN:
             subject = f"every secret below {source.path}" if source.is_folder else source.path
@@ -53,9 +53,9 @@ class MoveAuthorizer:
         if all(
             caller.acl.is_uniform(source.build_api_path(prefix, folder))
             and caller.acl.is_uniform(target.build_api_path(prefix, target_folder))
-            for prefix, _ in _DISCLOSING_DELETED
+            for prefix, _ in _DISCLOSING
         ):
-            self._allowed_folder = folder, has_deleted
+            self._allowed_folder = folder
 
     def _forbid_gain(self, operation: Operation, source_path: str, target_path: str) -> None:
         """Deny a move after which the caller could do more, including by leaving a rule's constraints behind."""
