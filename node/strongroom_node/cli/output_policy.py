@@ -31,6 +31,8 @@ SUDO: Final = (
     "sys/config/ui/headers",
     "sys/config/ui/headers/{}",
     "sys/drill",
+    "sys/import",
+    "sys/import/{*}",
     "sys/internal/inspect/router/{}",
     "sys/internal/counters/activity/export",
     "sys/leases",

@@ -5,6 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.transit import gojson, responses
+from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import (
     KEYS,
     TransitEngine,
@@ -55,6 +56,14 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     )
     if "name" in request.fields:
         name = request.fields["name"]
+    await store_restored_key(engine, name, key, stored, force=request.get("force", False))
+    return None
+
+
+async def store_restored_key(
+    engine: TransitEngine, name: str, key: TransitKey, stored: list[VersionRecord], *, force: bool
+) -> None:
+    """Store a decoded backup. Raises BadRequest for an invalid name, or without `force` for an existing key."""
     if not is_name(name):
         raise BadRequest(f"{_RESTORED}it has no valid key name")
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
@@ -62,14 +71,13 @@ async def restore(engine: TransitEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is not None:
-            if not request.get("force", False):
+            if not force:
                 raise BadRequest(f'key "{name}" already exists')
             KEYS.put(tx, name, before, None)
         KEYS.put(tx, name, None, restored)
         for number, version in enumerate(stored, restored.first_version):
             put_version(tx, restored, number, version)
     await tx.commit()
-    return None
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -1,0 +1,111 @@
+"""Store entities, groups and aliases under the IDs that they have on another server.
+
+Policy templates, secret paths and OIDC subjects contain these IDs, so new ones would change who may read what.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.identity.engine import IdentityEngine, normalize_policies, validate_metadata, validate_name
+from strongroom_node.identity import entities, groups, keys
+from strongroom_node.identity.records import Alias, Entity, Group
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.transaction import Transaction
+
+_ERROR_CHARACTERS_MAX: Final = 200
+
+
+class ImportedAlias(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An alias of an entity or a group."""
+
+    id: str
+    name: str
+    mount_accessor: str
+    custom_metadata: dict[str, str] | None = None
+    local: bool = False
+
+
+def _parse_aliases(value: Any) -> list[ImportedAlias]:
+    try:
+        return msgspec.convert(value, list[ImportedAlias])
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"invalid aliases: {str(error)[:_ERROR_CHARACTERS_MAX]}") from error
+
+
+def _require_id(text: str) -> str:
+    if not keys.is_id(text):
+        raise BadRequest("an ID must be a UUID")
+    return text
+
+
+def _require_name(name: str) -> str:
+    if not name:
+        raise BadRequest("missing name")
+    return validate_name(name)
+
+
+def _parse_common_fields(fields: dict[str, Any], now: int) -> dict[str, Any]:
+    return {
+        "name": _require_name(fields.get("name", "")),
+        "metadata": validate_metadata(fields.get("metadata", {})),
+        "policies": normalize_policies(fields.get("policies", [])),
+        "updated": now,
+    }
+
+
+def _build_aliases(
+    engine: IdentityEngine,
+    tx: Transaction,
+    fields: dict[str, Any],
+    index: str,
+    get_stored: Callable[[str], Alias | None],
+) -> tuple[Alias, ...]:
+    """Build the aliases of a request. `index` is the prefix that maps an alias ID to its owner."""
+    aliases, now, owner = [], engine.store.now(), fields["id"]
+    for imported in _parse_aliases(fields.get("aliases") or []):
+        if tx.get(index + _require_id(imported.id)) not in {None, owner.encode()}:
+            raise BadRequest(f"the alias ID {imported.id} is already in use")
+        mount = engine.require_auth_mount(imported.mount_accessor)
+        name, alias = _require_name(imported.name), get_stored(mount.accessor)
+        if alias is None or (alias.id, alias.name) != (imported.id, name):
+            alias = entities.build_alias(owner, mount.accessor, mount.type, name, now)
+        custom = validate_metadata(imported.custom_metadata or {})
+        aliases.append(msgspec.structs.replace(alias, id=imported.id, custom_metadata=custom, local=imported.local))
+    if not len(aliases) == len({each.id for each in aliases}) == len({each.mount_accessor for each in aliases}):
+        raise BadRequest("two aliases have the same ID or auth method")
+    return tuple(aliases)
+
+
+async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
+    """Create or replace an entity and its aliases. Its group memberships stay. Raises BadRequest."""
+    entity_id, now = _require_id(fields["id"]), engine.store.now()
+    changes = _parse_common_fields(fields, now)
+    with engine.store.view.transaction() as tx:
+        if tx.get(keys.ENTITY_MERGED + entity_id) is not None:
+            raise BadRequest("the entity with this ID was merged into another")
+        before = entities.get(tx, entity_id)
+        base = before or Entity(id=entity_id, name="", created=now)
+        aliases = _build_aliases(engine, tx, fields, keys.ALIAS, base.get_alias)
+        disabled = fields.get("disabled", False)
+        entities.put(tx, before, msgspec.structs.replace(base, **changes, aliases=aliases, disabled=disabled))
+    await tx.commit()
+
+
+async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
+    """Create or replace a group and its alias. Its members stay. Raises BadRequest."""
+    group_id, now, group_type = _require_id(fields["id"]), engine.store.now(), fields.get("type", "internal")
+    changes = _parse_common_fields(fields, now)
+    if group_type not in {"internal", "external"}:
+        raise BadRequest("type must be internal or external")
+    with engine.store.view.transaction() as tx:
+        before = groups.get(tx, group_id)
+        base = before or Group(id=group_id, name="", type=group_type, created=now, modify_index=0)
+        if base.type != group_type:
+            raise BadRequest("group type cannot be changed")
+        aliases = _build_aliases(engine, tx, fields, keys.GROUP_ALIAS, lambda _accessor: None)
+        if len(aliases) > (group_type == "external"):
+            raise BadRequest("only an external group can have an alias, and only one")
+        groups.put(tx, before, msgspec.structs.replace(base, **changes, alias=aliases[0] if aliases else None))
+    await tx.commit()

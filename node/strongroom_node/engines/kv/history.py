@@ -1,0 +1,105 @@
+"""Replace a KV v2 secret with a history from another server, with its version numbers and timestamps."""
+
+import hashlib
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from strongroom_node.engines.kv import custom_metadata
+from strongroom_node.engines.kv.body import decode_members, validate_secret_json
+from strongroom_node.engines.kv.engine import KVEngine, new_secret
+from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata, SecretVersion
+from strongroom_node.engines.kv.store import list_data_keys, load_secret, store_secret
+from strongroom_node.engines.kv.upgrade import finish_upgrade
+from strongroom_node.sdk.errors import BadRequest
+
+MICROS_MAX: Final = 253_402_300_799_999_999
+"""The end of the year 9999, the last time that RFC 3339 can express."""
+
+_Micros = Annotated[int, msgspec.Meta(ge=0, le=MICROS_MAX)]
+_Number = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
+
+
+class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One version. `data` is the text of its JSON object, or None if it is destroyed or already stored."""
+
+    created: _Micros
+    deleted: _Micros = 0
+    destroyed: bool = False
+    data: str | None = None
+
+    def __repr__(self) -> str:
+        """Omit the data."""
+        return f"<ImportedVersion {self.created}>"
+
+
+class ImportedHistory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A secret's metadata. `versions` has no gaps and ends with `current`. Times and durations are microseconds."""
+
+    created: _Micros
+    updated: _Micros
+    current: _Number = 0
+    oldest: _Number = 0
+    versions: Annotated[tuple[ImportedVersion, ...], msgspec.Meta(max_length=VERSIONS_MAX)] = ()
+    max_versions: Annotated[int, msgspec.Meta(ge=0, le=VERSIONS_MAX)] = 0
+    cas_required: bool = False
+    delete_after: Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) // 1000)] = 0
+    custom: dict[str, str] | None = None
+
+
+def parse_history(document: dict[str, Any]) -> ImportedHistory:
+    """Validate a history and the JSON of its versions. Raises BadRequest."""
+    try:
+        history = msgspec.convert(document, ImportedHistory)
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"invalid history: {error}") from error
+    count = len(history.versions)
+    if count > history.current or (history.current and not count) or history.oldest > history.current:
+        raise BadRequest("invalid history: the version numbers are inconsistent")
+    custom_metadata.validate(history.custom or {})
+    for version in history.versions:
+        if version.data is None:
+            continue
+        if version.destroyed:
+            raise BadRequest("invalid history: a destroyed version has data")
+        try:
+            decode_members(validate_secret_json(version.data.encode()))
+        except (msgspec.DecodeError, UnicodeError):
+            raise BadRequest("invalid history: the data of a version is not a JSON object") from None
+    return history
+
+
+def digest_metadata(secret: SecretMetadata | None) -> str:
+    """Return the SHA-256 of a metadata response as compact JSON with sorted keys, or "" without a secret."""
+    return "" if secret is None else hashlib.sha256(msgspec.json.encode(secret.describe(), order="sorted")).hexdigest()
+
+
+def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[SecretMetadata, list[tuple[int, bytes]]]:
+    """Return the record that replaces `before`, and the data to store. Raises BadRequest if a version lacks data."""
+    bodies = []
+    for number, version in enumerate(history.versions, history.current - len(history.versions) + 1):
+        stored = before.get_version(number)
+        if version.data is not None:
+            bodies.append((number, version.data.encode()))
+        elif not version.destroyed and (stored is None or stored.destroyed or stored.created != version.created):
+            raise BadRequest(f"invalid history: version {number} has no data")
+    fields = msgspec.structs.asdict(history) | {
+        "versions": tuple(SecretVersion(each.created, each.deleted, each.destroyed) for each in history.versions),
+        "custom": history.custom or None,
+    }
+    return SecretMetadata(id=before.id, **fields), bodies
+
+
+async def replace_history(engine: KVEngine, path: str, history: ImportedHistory, cas: str) -> None:
+    """Replace a secret in one transaction. Raises BadRequest unless `cas` is the digest of its current metadata."""
+    if not engine.is_upgraded:
+        await finish_upgrade(engine)
+    with engine.view.transaction() as tx:
+        stored = load_secret(tx, path)
+        if digest_metadata(stored) != cas:
+            raise BadRequest("check-and-set parameter did not match the current metadata")
+        before = stored or new_secret(engine.now())
+        after, bodies = build_record(history, before)
+        erased_keys = set(list_data_keys(before)).difference(list_data_keys(after))
+        store_secret(engine, tx, path, after, bodies=bodies, erased_keys=sorted(erased_keys))
+    await tx.commit()

@@ -1,0 +1,169 @@
+"""`sys/import`."""
+
+import hashlib
+
+import msgspec
+import pytest
+from support.node import running_node
+
+from strongroom_node.engines.kv.engine import VERSIONS
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+
+PATH = "sys/import/secret/secret/app"
+SUDO = 'path "sys/import*" { capabilities = ["read", "update", "sudo"] }\n'
+ALL = '{ capabilities = ["create", "read", "update", "sudo"] }\n'
+AES_KEY = "A" * 43 + "="
+FIRST, SECOND, ALIAS = (f"{digit * 8}-0000-0000-0000-000000000000" for digit in "123")
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        yield running
+
+
+def build_history(*versions, **fields):
+    return {"created": 1_000_000, "updated": 9_000_000, "current": 4, "oldest": 3, "versions": list(versions), **fields}
+
+
+HISTORY = build_history({"created": 3_000_000, "data": '{"k":1.10}'}, {"created": 4_000_001, "data": '{"k":"b"}'})
+
+
+async def read_digest(node):
+    metadata = (await node.ask("read", "secret/metadata/app")).data
+    return hashlib.sha256(msgspec.json.encode(metadata, order="sorted")).hexdigest()
+
+
+async def test_a_history_keeps_its_numbers_and_times_and_continues(node):
+    await node.ask("update", PATH, history=HISTORY)
+    old = (await node.ask("read", "secret/data/app", version=3)).data
+    assert (bytes(old["data"]), old["metadata"]["created_time"]) == (b'{"k":1.10}', "1970-01-01T00:00:03Z")
+    assert (await node.ask("update", "secret/data/app", data={"k": "c"})).data["version"] == 5
+
+
+async def test_a_replacement_keeps_stored_data_and_erases_what_it_drops(node):
+    await node.ask("update", PATH, history=HISTORY)
+    later = build_history({"created": 4_000_001}, {"created": 5_000_000, "destroyed": True}, current=5)
+    await node.ask("update", PATH, history=later, cas=await read_digest(node))
+    assert bytes((await node.ask("read", "secret/data/app", version=4)).data["data"]) == b'{"k":"b"}'
+    assert isinstance(await node.refusal("read", "secret/data/app", version=3), NotFound)
+    assert len(node.core.parts.router.find("secret/").engine.view.walk(VERSIONS)) == 1
+
+
+async def test_any_change_since_the_metadata_was_read_rejects_the_write(node):
+    await node.ask("update", PATH, history=HISTORY)
+    stale = await read_digest(node)
+    await node.ask("delete", "secret/data/app")
+    for cas in (stale, ""):
+        assert "check-and-set" in str(await node.refusal("update", PATH, history=HISTORY, cas=cas))
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        {},
+        build_history(),
+        build_history({"created": 1}),
+        build_history({"created": -1, "data": "{}"}),
+        build_history({"created": 1 << 62, "data": "{}"}),
+        build_history({"created": 1, "data": '["marked"]'}),
+        build_history({"created": 1, "data": '{"marked'}),
+        build_history({"created": 1, "data": "[" * 5000 + '"marked'}),
+        build_history({"created": 1, "data": '{"k":"marked"}', "destroyed": True}),
+        build_history({"created": 1, "data": "{}"}, current=0),
+        build_history({"created": 1, "data": "{}"}, custom={"": "x"}),
+    ],
+)
+async def test_an_invalid_history_is_rejected_without_its_data_in_the_error(node, history):
+    error = await node.refusal("update", PATH, history=history)
+    assert isinstance(error, BadRequest)
+    assert "marked" not in str(error)
+    assert isinstance(await node.refusal("read", "secret/metadata/app"), NotFound)
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "ordinary"),
+    [
+        (PATH, {"history": HISTORY}, "secret/data/app"),
+        (PATH, {"history": HISTORY}, "secret/metadata/app"),
+        ("sys/import/auth/people", {"type": "userpass", "accessor": "auth_userpass_1"}, "sys/auth/people"),
+        (f"sys/import/entity/{FIRST}", {"name": "a"}, f"identity/entity/id/{FIRST}"),
+        (f"sys/import/entity/{FIRST}", {"name": "a"}, "identity/entity/name/a"),
+        (f"sys/import/group/{FIRST}", {"name": "a"}, "identity/group-alias"),
+    ],
+)
+async def test_a_write_needs_sudo_and_the_capabilities_of_the_ordinary_write(node, path, fields, ordinary):
+    await node.policy("sudo", SUDO)
+    await node.policy("all", f'path "*" {ALL}')
+    await node.policy("plain", 'path "sys/import*" { capabilities = ["update"] }')
+    await node.policy("deny", f'path "{ordinary}" {{ capabilities = ["deny"] }}')
+    for policies in (["sudo"], ["all", "plain"], ["all", "deny"]):
+        assert isinstance(await node.refusal("update", path, await node.token(*policies), **fields), PermissionDenied)
+    await node.ask("update", path, await node.token("all"), **fields)
+
+
+async def test_a_caller_without_access_does_not_learn_whether_a_mount_exists(node):
+    await node.policy("sudo", SUDO)
+    token = await node.token("sudo")
+    for mount in ("secret", "missing"):
+        error = await node.refusal("update", f"sys/import/secret/{mount}/a", token, history=HISTORY)
+        assert isinstance(error, PermissionDenied)
+        assert isinstance(await node.refusal("read", f"sys/import/fields/{mount}/config", token), PermissionDenied)
+
+
+async def test_accessors_and_ids_that_are_in_use_cannot_be_taken(node):
+    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    error = await node.refusal("update", "sys/import/auth/b", type="userpass", accessor="auth_userpass_1")
+    assert "already in use" in str(error)
+    alias = {"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}
+    await node.ask("update", f"sys/import/entity/{FIRST}", name="first", aliases=[alias])
+    for fields in (
+        {"name": "first"},
+        {"name": "second", "aliases": [{**alias, "name": "bob"}]},
+        {"name": "second", "aliases": [{**alias, "id": SECOND}]},
+    ):
+        assert "already in use" in str(await node.refusal("update", f"sys/import/entity/{SECOND}", **fields))
+    assert (await node.ask("read", f"identity/entity-alias/id/{ALIAS}")).data["canonical_id"] == FIRST
+
+
+@pytest.mark.parametrize("kind", ["entity", "group"])
+@pytest.mark.parametrize(
+    "fields", [{}, {"name": "a", "policies": ["root"]}, {"name": "a", "aliases": [{}]}, {"name": "a", "aliases": "x"}]
+)
+async def test_an_invalid_identity_is_rejected(node, kind, fields):
+    assert isinstance(await node.refusal("update", f"sys/import/{kind}/{FIRST}", **fields), BadRequest)
+
+
+def build_key(key_type="aes256-gcm96", key=AES_KEY, **settings):
+    return {"type": key_type, "versions": [{"created": 1, "key": key, "hmac_key": AES_KEY}], **settings}
+
+
+async def test_a_transit_key_needs_the_restore_capability_and_replaces_another_only_with_force(node):
+    await node.ask("update", "sys/mounts/transit", type="transit")
+    await node.policy("sudo", SUDO)
+    path, key = "sys/import/transit-key/transit/k", build_key(min_decryption_version=3)
+    assert isinstance(await node.refusal("update", path, await node.token("sudo"), key=key), PermissionDenied)
+    await node.ask("update", path, key=key)
+    assert (await node.ask("read", "transit/keys/k")).data["keys"] == {"3": 1}
+    assert "already exists" in str(await node.refusal("update", path, key=key))
+    await node.ask("update", path, key=key, force=True)
+    assert "not in a transit mount" in str(await node.refusal("update", "sys/import/transit-key/secret/k", key=key))
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        {},
+        build_key("rot13"),
+        build_key(key="marked"),
+        build_key("rsa-2048", "marked"),
+        build_key("ed25519", ""),
+        build_key(versions=[]),
+        build_key(min_decryption_version=-1),
+    ],
+)
+async def test_an_invalid_transit_key_is_rejected_without_its_material_in_the_error(node, key):
+    await node.ask("update", "sys/mounts/transit", type="transit")
+    error = await node.refusal("update", "sys/import/transit-key/transit/k", key=key)
+    assert isinstance(error, BadRequest)
+    assert "marked" not in str(error)
