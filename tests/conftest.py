@@ -17,7 +17,7 @@ from support.process_tracker import ProcessTracker
 from support.server import Server, running_dev
 from support.slapd import Directory, running_slapd
 
-pytest.register_assert_rewrite("support.client_suite")
+pytest.register_assert_rewrite("support.client_suite", "support.import_suite")
 
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])

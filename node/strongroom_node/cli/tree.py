@@ -132,6 +132,7 @@ _OPERATOR = CommandGroup(
         "diagnose": _make_leaf("diagnose:DIAGNOSE", "Checks for problems that prevent a server from starting"),
         "drill": _make_leaf("drill:DRILL", "Rehearses a failover and measures what clients notice"),
         "generate-root": _make_leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
+        "import": _make_leaf("vault_import:IMPORT", "Copies data and configuration from Vault or OpenBao"),
         "init": _make_leaf("init:INIT", "Initializes a server"),
         "key-status": _make_leaf("keys:KEY_STATUS", "Shows the active encryption key's age and use"),
         "members": _make_leaf("members:MEMBERS", "Lists the nodes of the cluster"),

@@ -1,0 +1,1 @@
+"""`operator import`: copy data and configuration from another server through its API."""

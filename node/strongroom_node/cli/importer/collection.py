@@ -1,0 +1,91 @@
+"""A collection: items of one kind that are listed, read, compared and written in the same way."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.servers import ReadOnlyServer, TargetServer
+
+RecordIntent = Callable[[Body], None]
+"""Records what the target will hold after the next write, as `Collection.project` will return it."""
+
+
+class NotImportable(Exception):
+    """The item cannot be copied through the API. The message says why, and what to do instead."""
+
+
+@dataclass
+class Migration:
+    """What all collections of one round share.
+
+    `support` is the target's response to `sys/import`. `accessors` maps those of the source's auth methods to the
+    target's. `omissions` collects pairs of a path and what cannot be imported there.
+    """
+
+    source: ReadOnlyServer
+    target: TargetServer
+    support: Body
+    accessors: dict[str, str] = field(default_factory=dict)
+    omissions: set[tuple[str, str]] = field(default_factory=set)
+
+
+def drop_empty(document: Body) -> Body:
+    """Remove the fields that are null, zero or empty, which servers omit or spell in different ways."""
+    return {name: value for name, value in document.items() if value}
+
+
+class Collection:
+    """The items in one folder of the API. By default an item is read from a path and written back to it.
+
+    `kind` names the items in reports. `key` identifies the collection in the state file.
+    """
+
+    can_delete = True
+
+    def __init__(self, migration: Migration, kind: str, folder: str, key: str = "") -> None:
+        self.migration = migration
+        self.kind = kind
+        self.folder = folder
+        self.key = key or folder
+        self.is_target_missing = False
+        """Whether the mount does not exist on the target yet, as in a plan."""
+
+    def locate(self, name: str) -> str:
+        """Return an item's path in reports."""
+        return self.folder + name
+
+    def omit(self, name: str, reason: str) -> None:
+        """Report a part of an item that cannot be imported."""
+        self.migration.omissions.add((self.locate(name), reason))
+
+    async def list_names(self) -> list[str]:
+        """Return the names of the source's items."""
+        return await self.migration.source.list_tree(self.folder)
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read an item from either server. The result changes whenever the item does."""
+        return await server.read(self.folder + name)
+
+    async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+        """Return what the target should hold and what it holds, in a form that is equal if nothing is to be done."""
+        return source, target
+
+    def check_importable(self, _name: str, _source: Body, _target: Body | None) -> None:
+        """Raise NotImportable if an item that differs must not be written."""
+
+    def is_default(self, _name: str, _target: Body) -> bool:
+        """Return whether the target's item is an unedited built-in, which may be replaced."""
+        return False
+
+    async def write(self, name: str, source: Body, _target: Body | None, _intend: RecordIntent) -> None:
+        """Make the target's item equal to the source's."""
+        await self.migration.target.write(self.folder + name, source)
+
+    async def delete(self, name: str) -> None:
+        """Delete the target's item."""
+        await self.migration.target.delete(self.folder + name)
+
+    async def read_values(self, _server: ReadOnlyServer, _name: str, _source: Body) -> Any:
+        """Read the secret values that `read` leaves out, for the final comparison."""
+        return None

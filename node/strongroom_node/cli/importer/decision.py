@@ -1,0 +1,58 @@
+"""The three-way comparison of one item: the source, the target, and both as the import last saw them."""
+
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+
+class Status(StrEnum):
+    """The result of comparing or copying an item."""
+
+    EQUAL = "equal"
+    CREATE = "create"
+    UPDATE = "update"
+    DELETE = "delete"
+    KEPT = "kept"  # changed only on the target
+    DIFFERENT = "different"  # copied, but the target does not return what the source does
+    CONFLICT = "conflict"
+    FAILED = "failed"
+    OMITTED = "omitted"  # cannot be imported
+
+
+UNCLAIMED: Final = "?"
+"""A baseline's placeholder that equals no fingerprint."""
+
+CHANGES: Final = (Status.CREATE, Status.UPDATE, Status.DELETE)
+PROBLEMS: Final = (Status.CONFLICT, Status.FAILED, Status.DIFFERENT)
+
+
+class Baseline(NamedTuple):
+    """The fingerprints of an item when it was last copied or found equal; "" means absent.
+
+    `pending` holds the results of writes that were started since, and may or may not have been applied.
+    """
+
+    source: str = ""
+    target: str = ""
+    pending: tuple[str, ...] = ()
+
+
+class Observation(NamedTuple):
+    """The current fingerprints of an item. `wanted` and `actual` cover only the parts that the import copies."""
+
+    source: str
+    target: str
+    wanted: str
+    actual: str
+
+
+def decide(baseline: Baseline, current: Observation) -> Status:
+    """Choose what to do with an item. The target is changed only if it is as the import left it."""
+    if current.wanted == current.actual:
+        return Status.EQUAL
+    if current.target != baseline.target and current.actual not in baseline.pending:
+        if current.source != baseline.source:
+            return Status.CONFLICT
+        return Status.DIFFERENT if baseline.target == UNCLAIMED else Status.KEPT
+    if not current.source:
+        return Status.DELETE
+    return Status.UPDATE if current.target else Status.CREATE

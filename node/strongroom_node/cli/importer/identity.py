@@ -1,0 +1,72 @@
+"""Entities, groups and their aliases, which keep their IDs."""
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Collection, Migration, RecordIntent, drop_empty
+from strongroom_node.cli.importer.servers import ReadOnlyServer
+
+
+class IdentityRecords(Collection):
+    """Entities or groups, with their aliases but without memberships. `record_type` is `entity` or `group`."""
+
+    def __init__(self, migration: Migration, kind: str, record_type: str) -> None:
+        super().__init__(migration, kind, f"identity/{record_type}/id/")
+        self._record_type = record_type
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read what an operator sets. An alias's `metadata` is left out, because every login rewrites it."""
+        record = await server.read(self.folder + name)
+        if record is None or record["id"] != name:  # the ID of a merged entity resolves to another
+            return None
+        aliases = [
+            drop_empty(
+                {field: alias.get(field) for field in ("id", "name", "mount_accessor", "custom_metadata", "local")}
+            )
+            for alias in record.get("aliases") or filter(None, [record.get("alias")])
+        ]
+        return drop_empty(
+            {field: record.get(field) for field in ("name", "type", "metadata", "disabled")}
+            | {
+                "policies": sorted({policy.strip().lower() for policy in record.get("policies") or ()} - {""}),
+                "aliases": sorted(aliases, key=lambda alias: alias["id"]),
+            }
+        )
+
+    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+        """Translate the aliases' accessors, and drop the aliases of auth methods that are not imported."""
+        accessors, aliases = self.migration.accessors, []
+        for alias in source.get("aliases", ()):
+            if alias["mount_accessor"] in accessors:
+                aliases.append({**alias, "mount_accessor": accessors[alias["mount_accessor"]]})
+            else:
+                self.omit(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
+        return drop_empty({**source, "aliases": aliases}), target
+
+    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+        """Create or replace the record under its ID."""
+        wanted, _ = await self.project(name, source, target)
+        await self.migration.target.write(f"sys/import/{self._record_type}/{name}", wanted)
+
+
+class GroupMembers(Collection):
+    """The members of groups. They are written after all groups, which may contain each other."""
+
+    def __init__(self, migration: Migration) -> None:
+        super().__init__(migration, "group member lists", "identity/group/id/", "group members")
+
+    def locate(self, name: str) -> str:
+        """Return a path that differs from the group's."""
+        return f"{self.folder}{name} (members)"
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read the members. Those of an external group are left out, because each login sets them."""
+        group = await server.read(self.folder + name)
+        if group is None:
+            return None
+        fields = ("member_group_ids",) if group["type"] == "external" else ("member_group_ids", "member_entity_ids")
+        members = {field: sorted(group.get(field) or ()) for field in fields}
+        return members if any(members.values()) else None
+
+    async def delete(self, name: str) -> None:
+        """Remove all members."""
+        members = await self.read(self.migration.target, name)
+        await self.migration.target.write(self.folder + name, {field: [] for field in members or ()})

@@ -1,0 +1,91 @@
+"""A whole import: the checks before it, its rounds, and the final comparison."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Migration
+from strongroom_node.cli.importer.decision import CHANGES, PROBLEMS, Status
+from strongroom_node.cli.importer.report import build_report
+from strongroom_node.cli.importer.rounds import Mode, Outcome, Round, ShowProgress
+from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer, TargetServer
+from strongroom_node.cli.importer.state import ImportState
+from strongroom_node.cli.importer.survey import run_round
+
+
+class ImportJob:
+    """An import between two servers. Its methods raise ImportFailed, and OSError for the state file."""
+
+    def __init__(
+        self, source: ReadOnlyServer, target: TargetServer, cluster_ids: list[str], support: Body, state: ImportState
+    ) -> None:
+        self.state = state
+        self.show_progress: ShowProgress = lambda _phase, _fraction: None
+        self._source, self._target = source, target
+        self._cluster_ids = cluster_ids
+        self._support = support
+        self._changes: Counter[tuple[str, Status]] = Counter()
+        self._failures: dict[str, Outcome] = {}
+
+    @classmethod
+    async def connect(cls, source: ReadOnlyServer, target: TargetServer, state_path: str) -> "ImportJob":
+        """Identify both servers before either gets a token, and check that the target allows an import."""
+        cluster_ids = [await source.identify(), await target.identify()]
+        if cluster_ids[0] == cluster_ids[1] and source.namespace == target.namespace:
+            raise ImportFailed(f"{source.address} and {target.address} are the same cluster; check -from and -address")
+        try:
+            support = await target.read("sys/import")
+        except ItemFailed as error:
+            raise ImportFailed(f"{error}. The target must be a Strongroom server, and its token needs sudo") from error
+        if support is None:
+            raise ImportFailed(f"the target {target.address} does not have sys/import")
+        key = bytes.fromhex(support["fingerprint_key"])
+        return cls(
+            source, target, cluster_ids, support, ImportState(state_path, f"{cluster_ids[0]}/{source.namespace}", key)
+        )
+
+    async def report(self, mode: Mode) -> Body:
+        """Compare both servers without writing. An item that is pending because its write failed keeps that error."""
+        migration, current = await self._run(mode)
+        outcomes = {
+            path: self._failures.get(path, outcome) if outcome.status in CHANGES else outcome
+            for path, outcome in current.outcomes.items()
+        }
+        return build_report(current.totals, outcomes, migration.omissions, self._changes)
+
+    async def copy(self) -> tuple[int, int]:
+        """Run one round of copying, and return the numbers of changes and of problems."""
+        outcomes = (await self._run(Mode.COPY))[1].outcomes
+        changes = [(outcome.kind, outcome.status) for outcome in outcomes.values() if outcome.status in CHANGES]
+        self._changes.update(changes)
+        self._failures = {path: outcome for path, outcome in outcomes.items() if outcome.status is Status.FAILED}
+        return len(changes), sum(outcome.status in PROBLEMS for outcome in outcomes.values())
+
+    async def follow(
+        self, stop: asyncio.Event, interval_seconds: float, *, log: Callable[[str], None], refresh: Callable[[], None]
+    ) -> None:
+        """Copy in rounds until `stop` is set. `refresh` runs before each round; a round that fails is logged."""
+        while not stop.is_set():
+            try:
+                refresh()
+                changes, problems = await self.copy()
+                log(f"{changes:,} changes copied, {problems:,} problems")
+            except ImportFailed as error:
+                log(f"round failed and will be repeated: {error}")
+            with suppress(TimeoutError):
+                await asyncio.wait_for(stop.wait(), interval_seconds)
+        refresh()
+
+    async def _run(self, mode: Mode) -> tuple[Migration, Round]:
+        # A cutover moves a DNS name or a load balancer, after which a token would go to the wrong cluster.
+        for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
+            if await server.identify() != cluster_id:
+                raise ImportFailed(f"{server.address} now leads to another cluster than the {server.role}")
+        migration, current = (
+            Migration(self._source, self._target, self._support),
+            Round(self.state, mode, self.show_progress),
+        )
+        await run_round(migration, current)
+        return migration, current

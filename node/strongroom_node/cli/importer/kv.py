@@ -1,0 +1,185 @@
+"""KV secrets of both versions."""
+
+import hashlib
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from strongroom_client.durations import parse_duration
+from strongroom_client.json_text import write_json
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Collection, Migration, RecordIntent
+from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
+from strongroom_node.cli.importer.state import encode_canonical
+
+REQUEST_DATA_BYTES_MAX: Final = 2 << 20
+"""Data after which a history continues in another request. With one more version, escaped, it stays below 7 MiB."""
+
+VERSIONS_MAX: Final = 10_000
+"""The target's limit."""
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
+
+
+def parse_micros(text: str | None) -> int:
+    """Convert an RFC 3339 time to microseconds since the epoch, the precision that the target stores; 0 if empty."""
+    return max(0, (datetime.fromisoformat(text) - _EPOCH) // _MICROSECOND) if text else 0
+
+
+def parse_history(metadata: Body) -> Body:
+    """Convert a metadata response to the history that `sys/import/secret` takes. A gap becomes a destroyed version."""
+    current, listed = metadata["current_version"], metadata.get("versions") or {}
+    first = min(map(int, listed), default=current + 1)
+    if current - first >= VERSIONS_MAX:
+        raise ItemFailed(f"the secret has more than {VERSIONS_MAX} versions")
+    gap = {"created_time": metadata["created_time"], "destroyed": True}
+    versions = (listed.get(str(number), gap) for number in range(first, current + 1))
+    return {
+        "created": parse_micros(metadata["created_time"]),
+        "updated": parse_micros(metadata["updated_time"]),
+        "current": current,
+        "oldest": metadata["oldest_version"],
+        "max_versions": metadata["max_versions"],
+        "cas_required": metadata["cas_required"],
+        "delete_after": parse_duration(metadata.get("delete_version_after") or "0s") // 1000,
+        "custom": metadata.get("custom_metadata") or None,
+        "versions": [
+            {
+                "created": parse_micros(version["created_time"]),
+                "deleted": parse_micros(version.get("deletion_time")),
+                "destroyed": version["destroyed"],
+            }
+            for version in versions
+        ],
+    }
+
+
+def index_versions(history: Body | None) -> dict[int, Body]:
+    """Return the versions of a history by number."""
+    if history is None:
+        return {}
+    return dict(enumerate(history["versions"], history["current"] - len(history["versions"]) + 1))
+
+
+def _has_data(stored: Body | None, version: Body) -> bool:
+    return stored is not None and not stored["destroyed"] and stored["created"] == version["created"]
+
+
+def _is_deleted(version: Body, now: int) -> bool:
+    return bool(0 < version["deleted"] <= now)
+
+
+def build_wanted_history(source: Body, target: Body | None, now: int) -> Body:
+    """Return the source's history as the target can hold it.
+
+    The source does not return the data of a deleted version. Unless the target has it from an earlier round, the
+    version is destroyed there, because it could never be undeleted.
+    """
+    stored = index_versions(target)
+    versions = [
+        {**version, "destroyed": True}
+        if _is_deleted(version, now) and not _has_data(stored.get(number), version)
+        else version
+        for number, version in index_versions(source).items()
+    ]
+    return {**source, "versions": versions}
+
+
+def _get_time() -> int:
+    return (datetime.now(UTC) - _EPOCH) // _MICROSECOND
+
+
+class UnversionedSecrets(Collection):
+    """The secrets of a KV v1 mount."""
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read a secret."""
+        data = await server.read(self.folder + name)
+        return None if data is None else {"data": data}
+
+    async def write(self, name: str, source: Body, _target: Body | None, _intend: RecordIntent) -> None:
+        """Replace the secret."""
+        await self.migration.target.write(self.folder + name, source["data"])
+
+
+class VersionedSecrets(UnversionedSecrets):
+    """The secrets of a KV v2 mount.
+
+    A version's data never changes, so the metadata shows every change. All of it is compared, because a deletion does
+    not change `updated_time`.
+    """
+
+    def __init__(self, migration: Migration, kind: str, mount: str, key: str) -> None:
+        super().__init__(migration, kind, mount + "metadata/", key)
+        self._mount = mount
+
+    def locate(self, name: str) -> str:
+        """Return the path as `kv get` takes it."""
+        return f"{self._mount}data/{name}" if name == "config" else self._mount + name
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read the history without data, and for the target also the digest that check-and-set needs."""
+        response = await super().read(server, name)
+        if response is None:
+            return None
+        history = parse_history(response["data"])
+        if server is self.migration.source:
+            return {"history": history}
+        return {"history": history, "cas": hashlib.sha256(encode_canonical(response["data"])).hexdigest()}
+
+    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+        """Return the histories, and report the versions whose data is out of reach."""
+        actual = None if target is None else target["history"]
+        wanted = build_wanted_history(source["history"], actual, _get_time())
+        versions = index_versions(source["history"])
+        if lost := [str(number) for number, version in index_versions(wanted).items() if version != versions[number]]:
+            self.omit(name, f"data of deleted versions ({', '.join(lost)}): undelete on the source to copy it")
+        return wanted, actual
+
+    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+        """Send the history with the data that the target lacks. A large one grows over several requests."""
+        actual = None if target is None else target["history"]
+        wanted, stored = build_wanted_history(source["history"], actual, _get_time()), index_versions(actual)
+        cas = "" if target is None else target["cas"]
+        versions: list[Body] = []
+        size = 0
+        for number, version in index_versions(wanted).items():
+            if version["destroyed"] or _has_data(stored.get(number), version):
+                versions.append(version)
+                continue
+            if size > REQUEST_DATA_BYTES_MAX:
+                part = {**wanted, "current": number - 1, "versions": wanted["versions"][: len(versions)]}
+                cas, size = await self._write_part(name, part, versions, cas, intend), 0
+                versions, stored = list(part["versions"]), {}
+            text = await self._read_version(name, number, version)
+            versions.append({**version, "data": text})
+            size += len(text.encode(errors="replace"))
+        intend(wanted)
+        await self._send_history(name, {**wanted, "versions": versions}, cas)
+
+    async def _write_part(self, name: str, part: Body, versions: list[Body], cas: str, intend: RecordIntent) -> str:
+        """Write the first versions of a history, and return the digest for the next request."""
+        intend(part)
+        await self._send_history(name, {**part, "versions": versions}, cas)
+        target = await self.read(self.migration.target, name)
+        if target is None or target["history"] != part:
+            raise ItemFailed("the secret changed on the target while it was copied")
+        return str(target["cas"])
+
+    async def _send_history(self, name: str, history: Body, cas: str) -> None:
+        await self.migration.target.write(f"sys/import/secret/{self._mount}{name}", {"history": history, "cas": cas})
+
+    async def _read_version(self, name: str, number: int, version: Body) -> str:
+        response = await self.migration.source.read(f"{self._mount}data/{name}", {"version": str(number)})
+        if response is None or parse_micros(response["metadata"]["created_time"]) != version["created"]:
+            raise ItemFailed(f"version {number} changed on the source while it was copied; run the import again")
+        return write_json(response["data"] or {})
+
+    async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
+        """Read the data of every readable version."""
+        values, now = [], _get_time()
+        for number, version in index_versions(source["history"]).items():
+            if not (version["destroyed"] or _is_deleted(version, now)):
+                response = await server.read(f"{self._mount}data/{name}", {"version": str(number)})
+                values.append(response and (response["data"] or {}))
+        return values

@@ -1,0 +1,119 @@
+"""The mounts of secrets engines and auth methods, with their tuning."""
+
+from typing import Final
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Collection, Migration, NotImportable, RecordIntent, drop_empty
+from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer
+
+BUILTIN_PATHS: Final = frozenset({"sys/", "identity/", "cubbyhole/", "agent-registry/"})
+TOKEN_PATH: Final = "auth/token/"
+
+_TUNING: Final[Body] = {
+    "description": "",
+    "default_lease_ttl": "system",
+    "max_lease_ttl": "system",
+    "audit_non_hmac_request_keys": [],
+    "audit_non_hmac_response_keys": [],
+    "passthrough_request_headers": [],
+    "allowed_response_headers": [],
+    "listing_visibility": "",
+    "trim_request_trailing_slashes": False,
+}
+"""The settings of a tune request, each with the value that resets it."""
+
+_LOCKOUT: Final = {
+    "user_lockout_threshold": "lockout_threshold",
+    "user_lockout_duration": "lockout_duration",
+    "user_lockout_counter_reset_duration": "lockout_counter_reset_duration",
+    "user_lockout_disable": "lockout_disable",
+}
+"""The names of the lockout settings in a response, and in a request."""
+
+_IGNORED: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
+
+
+async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
+    """Return all mounts by their full path. Raises ImportFailed."""
+    try:
+        engines, methods = await server.read("sys/mounts") or {}, await server.read("sys/auth") or {}
+    except ItemFailed as error:
+        raise ImportFailed(f"cannot list the mounts of the {error}") from error
+    return {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}
+
+
+def identify_type(entry: Body) -> str:
+    """Return a mount's type, with the version for KV and without the aliases that mean the same."""
+    name = str(entry["type"]).removeprefix("ns_")
+    if name in {"kv", "generic"}:
+        return "kv-v2" if (entry.get("options") or {}).get("version") == "2" else "kv-v1"
+    return "jwt" if name == "oidc" else name
+
+
+class Mounts(Collection):
+    """All mounts. An item's name is its full path."""
+
+    can_delete = False  # disabling a mount erases its data and revokes its leases
+
+    def __init__(self, migration: Migration, source_table: dict[str, Body], target_table: dict[str, Body]) -> None:
+        super().__init__(migration, "mounts", "", "mounts")
+        self._source_table = source_table
+        self.target_table = target_table
+
+    async def list_names(self) -> list[str]:
+        """Return the paths of the source's mounts."""
+        return sorted(self._source_table.keys() - BUILTIN_PATHS)
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Return a mount's type and tuning."""
+        is_source = server is self.migration.source
+        entry = (self._source_table if is_source else self.target_table).get(name)
+        if entry is None:
+            return None
+        config = {**(entry.get("config") or {}), "description": entry.get("description")}
+        if is_source and (ignored := [field for field in _IGNORED if config.get(field)]):
+            self.omit(name, f"settings that the target does not have: {', '.join(ignored)}")
+        lockout = config.get("user_lockout_config") or {}
+        return drop_empty(
+            {field: config.get(field) for field in _TUNING}
+            | {
+                "type": identify_type(entry),
+                "listing_visibility": config.get("listing_visibility") == "unauth" and "unauth",
+                "token_type": name.startswith("auth/") and name != TOKEN_PATH and config.get("token_type"),
+                "user_lockout_config": drop_empty({new: lockout.get(old) for old, new in _LOCKOUT.items()}),
+            }
+        )
+
+    def check_importable(self, name: str, source: Body, target: Body | None) -> None:
+        """Reject a type that the target does not have, and a path that it uses for another type."""
+        mount_type = self._source_table[name]["type"]
+        supported = self.migration.support["auth_types" if name.startswith("auth/") else "secret_types"]
+        if name != TOKEN_PATH and mount_type not in supported:
+            raise NotImportable(f"the type {mount_type} is not supported")
+        if target is not None and target["type"] != source["type"]:
+            raise ItemFailed(f"this is {source['type']} on the source and {target['type']} on the target; move one")
+
+    def is_default(self, name: str, target: Body) -> bool:
+        """Return whether this is the token auth method without tuning."""
+        return name == TOKEN_PATH and target.keys() <= {"type", "description"}
+
+    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+        """Enable or tune the mount."""
+        server, entry = self.migration.target, self._source_table[name]
+        tuning = {field: value for field, value in source.items() if field != "type"}
+        path = f"sys/{name}" if name.startswith("auth/") else f"sys/mounts/{name}"
+        if target is not None:
+            if "user_lockout_config" in target:  # a tune request merges these
+                tuning["user_lockout_config"] = dict.fromkeys(_LOCKOUT.values(), 0) | source.get(
+                    "user_lockout_config", {}
+                )
+            await server.write(path + "tune", _TUNING | tuning)
+        else:
+            body = {field: entry.get(field) for field in ("type", "description", "options", "local", "seal_wrap")}
+            body["config"] = {**tuning, "force_no_cache": (entry.get("config") or {}).get("force_no_cache", False)}
+            if name.startswith("auth/"):
+                path, body["accessor"] = f"sys/import/{name}", entry["accessor"]
+            await server.write(path, drop_empty(body))
+        self.target_table[name] = (
+            await server.read(f"sys/{name}" if name.startswith("auth/") else f"sys/mounts/{name}") or {}
+        )

@@ -1,0 +1,45 @@
+"""ACL policies and password policies."""
+
+import re
+from typing import Final
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Collection, NotImportable, RecordIntent
+from strongroom_node.cli.importer.servers import ReadOnlyServer
+
+_IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
+_TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+")
+
+
+class PasswordPolicies(Collection):
+    """Policies whose text is copied as it is."""
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read the policy's text."""
+        response = await server.read(self.folder + name)
+        if response and response.get("expiration"):
+            raise NotImportable("the policy expires, and would not on the target")
+        return None if response is None else {"policy": response["policy"]}
+
+
+class ACLPolicies(PasswordPolicies):
+    """ACL policies. An auth method that the target already had has another accessor there, also in templates."""
+
+    async def list_names(self) -> list[str]:
+        """Return the names of the policies that can be written."""
+        return [name for name in await super().list_names() if name not in _IMMUTABLE]
+
+    async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+        """Translate the accessors in the source's templates."""
+        accessors = self.migration.accessors
+        return {
+            "policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])
+        }, target
+
+    def is_default(self, name: str, target: Body) -> bool:
+        """Return whether this is the default policy as the target created it."""
+        return name == "default" and target["policy"] == self.migration.support["default_policy"]
+
+    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+        """Write the translated text."""
+        await self.migration.target.write(self.folder + name, (await self.project(name, source, target))[0])

@@ -1,0 +1,198 @@
+"""One round of an import: visit every item, compare it, and copy it unless the round is a dry run."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.collection import Collection, NotImportable
+from strongroom_node.cli.importer.decision import CHANGES, UNCLAIMED, Baseline, Observation, Status, decide
+from strongroom_node.cli.importer.servers import CONCURRENCY, ItemFailed
+from strongroom_node.cli.importer.state import ImportState, encode_canonical
+
+ShowProgress = Callable[[str, float], None]
+
+
+class Mode(Enum):
+    """The purpose of a round, as the progress bar names it."""
+
+    PLAN = "Planning"
+    COPY = "Copying"
+    COMPARE = "Comparing"  # like a plan, but values are compared too
+
+
+class Outcome(NamedTuple):
+    """What a round found for one item. In a round that copies, a change has been made; otherwise it is pending."""
+
+    kind: str
+    status: Status
+    reason: str = ""
+    is_listed: bool = False
+    """Whether the source lists the item, so that it counts towards the total."""
+
+
+class _Reading(NamedTuple):
+    source: Body | None
+    target: Body | None
+    wanted: Body | None
+    actual: Body | None
+
+    def describe_difference(self) -> str:
+        """Name the fields that differ. A KV v1 secret is one field, so that its keys stay secret."""
+        if self.wanted is None or self.actual is None:
+            return f"deleted on the {'source' if self.wanted is None else 'target'}"
+        names = sorted(name for name in {*self.wanted, *self.actual} if self.wanted.get(name) != self.actual.get(name))
+        return f"differs in {', '.join(names) or 'notation'}"
+
+
+def _check_name(name: str) -> None:
+    if name.endswith("/"):
+        raise ItemFailed("the source does not list this folder; check the policy of its token")
+    if name and not {"", ".", ".."}.isdisjoint(name.split("/")):
+        raise ItemFailed("the name has an empty, '.' or '..' segment, which could address another path")
+
+
+class Round:
+    """A pass over all collections. `outcomes` has the items that were not equal, by path; `totals` counts all."""
+
+    def __init__(self, state: ImportState, mode: Mode, show_progress: ShowProgress) -> None:
+        self.state = state
+        self.mode = mode
+        self.outcomes: dict[str, Outcome] = {}
+        self.totals: Counter[str] = Counter()
+        self._show_progress = show_progress
+        self._removed: list[tuple[Collection, list[str]]] = []
+        self._unlisted: set[str] = set()
+        self._failed: list[tuple[Collection, str]] = []
+
+    async def visit(self, collections: Sequence[Collection]) -> None:
+        """Visit the collections in order, and the items of each concurrently. Raises ImportFailed."""
+        listings = []
+        for collection in collections:
+            self._show_progress(f"Listing {collection.kind}", 0.0)
+            try:
+                listings.append((collection, await collection.list_names()))
+            except ItemFailed as error:
+                self.outcomes[collection.locate("")] = Outcome(collection.kind, Status.FAILED, str(error))
+        total, done = sum(len(names) for _, names in listings), 0
+        for collection, names in listings:
+            if names:
+                self.totals[collection.kind] += len(names)
+            await self._visit_items(collection, names, done, total)
+            done += len(names)
+            self._removed.append((collection, sorted(set(self.state.list_names(collection.key)).difference(names))))
+
+    async def finish(self) -> None:
+        """Visit the items that the source no longer lists, dependents first, then retry the failed ones.
+
+        Deletions come last, because deleting an entity also changes its groups, which would then look edited.
+        """
+        for collection, names in reversed(self._removed):
+            self._unlisted.update(map(collection.locate, names))
+            await self._visit_items(collection, names, 0, len(names))
+        if self.mode is Mode.COPY:
+            for collection, name in list(self._failed):
+                await self._visit_item(collection, name)
+
+    async def _visit_items(self, collection: Collection, names: list[str], done: int, total: int) -> None:
+        remaining = enumerate(names, done)
+
+        async def work() -> None:
+            for number, name in remaining:
+                self._show_progress(f"{self.mode.value} {collection.kind}", number / total)
+                await self._visit_item(collection, name)
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                for _ in range(min(CONCURRENCY, len(names))):
+                    group.create_task(work())
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+
+    async def _visit_item(self, collection: Collection, name: str) -> None:
+        try:
+            if collection.folder:
+                _check_name(name)
+            status, reason = await self._reconcile(collection, name)
+        except NotImportable as error:
+            status, reason = Status.OMITTED, str(error)
+        except ItemFailed as error:
+            status, reason = Status.FAILED, str(error)
+            self._failed.append((collection, name))
+        except (LookupError, TypeError, ValueError) as error:  # the message could repeat a value
+            status, reason = Status.FAILED, f"a response has an unexpected form ({type(error).__name__})"
+        path = collection.locate(name)
+        if status is Status.EQUAL:
+            self.outcomes.pop(path, None)
+        else:
+            self.outcomes[path] = Outcome(collection.kind, status, reason, path not in self._unlisted)
+
+    async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
+        reading = await self._read(collection, name, await collection.read(collection.migration.source, name))
+        current, recorded = self._observe(reading), self.state.get(collection.key, name)
+        if recorded is None and reading.source is None:
+            return Status.EQUAL, ""  # whatever the target has did not come from the source
+        is_default = recorded is None and reading.target is not None and collection.is_default(name, reading.target)
+        baseline = recorded or Baseline(target=current.target if is_default else "")
+        status = decide(baseline, current)
+        if status is Status.EQUAL:
+            self._settle(collection, name, current)
+            return await self._compare_values(collection, name, reading.source)
+        if reading.source is not None:
+            collection.check_importable(name, reading.source, reading.target)
+        if status is Status.DELETE and not collection.can_delete:
+            return Status.KEPT, "deleted on the source; the import never deletes these"
+        if status not in CHANGES:
+            causes = {
+                Status.KEPT: "changed on the target",
+                Status.DIFFERENT: "the target did not store it unchanged",
+                Status.CONFLICT: "changed on both sides" if recorded else "already exists on the target",
+            }
+            return status, f"{causes[status]}: {reading.describe_difference()}"
+        if self.mode is Mode.COPY:
+            await self._copy(collection, name, reading, baseline._replace(target=current.target))
+        return status, ""
+
+    async def _copy(self, collection: Collection, name: str, reading: _Reading, baseline: Baseline) -> None:
+        """Record the intent, write, and record the result. A resumed import thus recognizes its own write."""
+
+        def intend(document: Body | None) -> None:
+            nonlocal baseline
+            if (fingerprint := self.state.fingerprint(document)) not in baseline.pending:
+                baseline = baseline._replace(pending=(*baseline.pending, fingerprint))
+            self.state.put(collection.key, name, baseline)
+
+        baseline = baseline._replace(source=UNCLAIMED, pending=())  # so that a failed write is retried
+        intend(reading.wanted)
+        if reading.source is None:
+            await collection.delete(name)
+        else:
+            await collection.write(name, reading.source, reading.target, intend)
+        result = self._observe(await self._read(collection, name, reading.source))
+        if result.wanted == result.actual:
+            self._settle(collection, name, result)
+        else:
+            # A client may have written in between, so the import must not claim what it has just read.
+            self.state.put(collection.key, name, Baseline(result.source, UNCLAIMED))
+
+    async def _read(self, collection: Collection, name: str, source: Body | None) -> _Reading:
+        target = None if collection.is_target_missing else await collection.read(collection.migration.target, name)
+        if source is None:
+            return _Reading(None, target, None, target)
+        return _Reading(source, target, *await collection.project(name, source, target))
+
+    def _observe(self, reading: _Reading) -> Observation:
+        return Observation(*map(self.state.fingerprint, reading))
+
+    def _settle(self, collection: Collection, name: str, current: Observation) -> None:
+        self.state.put(collection.key, name, Baseline(current.source, current.target) if current.source else None)
+
+    async def _compare_values(self, collection: Collection, name: str, source: Body | None) -> tuple[Status, str]:
+        if self.mode is Mode.COMPARE and source is not None:
+            servers = (collection.migration.source, collection.migration.target)
+            values = [encode_canonical(await collection.read_values(server, name, source)) for server in servers]
+            if values[0] != values[1]:
+                return Status.DIFFERENT, "the metadata is equal, but the values are not"
+        return Status.EQUAL, ""

@@ -1,0 +1,115 @@
+"""The two servers of an import. Each has its own settings, connections and token."""
+
+import asyncio
+from typing import Any, Final
+
+from strongroom_client.errors import ClientError, NotFound, RequestFailed, ResponseInvalid
+from strongroom_client.request import Query
+from strongroom_client.response import Body
+from strongroom_client.session import Session
+from strongroom_client.settings import Settings, redact_address
+
+CONCURRENCY: Final = 8
+"""Requests in flight per server: enough to hide latency, and few enough for a source that still serves its clients."""
+
+RETRIES: Final = 6
+"""The delays add up to between 8 and 16 seconds, which outlasts a failover."""
+
+
+class ImportFailed(Exception):
+    """The import cannot continue."""
+
+
+class ItemFailed(Exception):
+    """One item cannot be read or written. The import continues with the others."""
+
+
+class ReadOnlyServer:
+    """A server that is only read. The source has this type, so no code can write to it."""
+
+    def __init__(self, role: str, settings: Settings, token: str) -> None:
+        """Create the connection pool. Raises ClientError for invalid settings."""
+        self.role = role
+        self.token = token
+        self.address = redact_address(settings.address)
+        self.namespace = settings.namespace.strip("/")
+        # A redirect carries the token, and during a cutover it may well lead to the other server.
+        settings = settings._replace(disable_redirects=True, retries_max=RETRIES)
+        self._session = Session(settings, connections_max=CONCURRENCY)
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._session.close()
+
+    async def identify(self) -> str:
+        """Return the ID of the cluster at the address, without sending the token. Raises ImportFailed."""
+        try:
+            health = (await self._session.forward("GET", "/v1/sys/health", [])).json()
+        except ClientError as error:
+            raise ImportFailed(f"cannot reach the {self.role}: {error}") from error
+        if "sealed" not in health:
+            raise ImportFailed(f"the {self.role} {self.address} does not respond to sys/health like a Vault server")
+        if health["sealed"]:
+            raise ImportFailed(f"the {self.role} {self.address} is sealed")
+        return str(health.get("cluster_id") or self.address)
+
+    async def read(self, path: str, query: Query | None = None) -> Body | None:
+        """Return the data at a path, or None if nothing is there. Raises ItemFailed or ImportFailed."""
+        try:
+            data = (await self._session.request("GET", path, query=query, token=self.token)).json().get("data")
+        except NotFound as error:
+            # Any other message means that a mount or namespace is missing, which must not count as a deletion.
+            if all(not message or "policy does not exist" in message for message in error.errors):
+                return None
+            raise self._translate(error) from error
+        except ClientError as error:
+            raise self._translate(error) from error
+        if not isinstance(data, dict | None):
+            raise ItemFailed(f"the {self.role}'s response has no object as its data")
+        return data
+
+    async def list_names(self, folder: str) -> list[str]:
+        """Return the names in a folder. Raises ItemFailed or ImportFailed."""
+        data = await self.read(folder, {"list": "true"})
+        return [str(name) for name in (data or {}).get("keys") or ()]
+
+    async def list_tree(self, root: str) -> list[str]:
+        """Return the names at any depth below a folder, and those of the subfolders that cannot be listed."""
+        names: list[str] = []
+        folders = [""]
+        while folders:
+            batch, folders = folders[-CONCURRENCY:], folders[:-CONCURRENCY]
+            requests = (self.list_names(root + folder) for folder in batch)
+            for folder, listed in zip(batch, await asyncio.gather(*requests, return_exceptions=True), strict=True):
+                if isinstance(listed, ItemFailed) and folder:
+                    names.append(folder)
+                elif isinstance(listed, BaseException):
+                    raise listed
+                else:
+                    for name in filter(lambda name: name.strip("/"), listed):
+                        (folders if name.endswith("/") else names).append(folder + name)
+        return sorted(names)
+
+    def _translate(self, error: ClientError) -> Exception:
+        """Convert a client error to one that ends the import if the server is down, or else only the item."""
+        message = f"{self.role}: {error}"
+        is_down = isinstance(error, RequestFailed) and error.status in {0, 412, 429, 502, 503, 504}
+        return ImportFailed(message) if is_down or isinstance(error, ResponseInvalid) else ItemFailed(message)
+
+
+class TargetServer(ReadOnlyServer):
+    """The server that receives the data."""
+
+    async def write(self, path: str, body: Any) -> None:
+        """Write to a path. Raises ItemFailed or ImportFailed."""
+        await self._send("POST", path, body)
+
+    async def delete(self, path: str) -> None:
+        """Delete a path. Raises ItemFailed or ImportFailed."""
+        await self._send("DELETE", path, None)
+
+    async def _send(self, method: str, path: str, body: Any) -> None:
+        try:
+            await self._session.request(method, path, body, token=self.token)
+        except ClientError as error:
+            raise self._translate(error) from error

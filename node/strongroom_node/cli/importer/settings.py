@@ -1,0 +1,186 @@
+"""Configurations, roles and users, which are read from a path and written back to it."""
+
+from contextlib import suppress
+from typing import Any, Final
+
+from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.json_text import write_json
+from strongroom_client.response import Body
+from strongroom_node.cli.importer.catalog import SettingSpec
+from strongroom_node.cli.importer.collection import Collection, Migration, NotImportable, RecordIntent, drop_empty
+from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
+
+NO_PASSWORD_HASH: Final = "$2b$10$" + "." * 53
+"""A well-formed bcrypt hash of all zero bits, which no password matches. A login fails like any wrong password."""
+
+_RENAMED: Final = ("policies", "period", "ttl", "max_ttl", "num_uses", "bound_cidrs", "explicit_max_ttl")
+"""Deprecated fields that repeat the field of the same name with the prefix `token_`."""
+
+_ROTATION: Final = ("rotation_period", "rotation_schedule", "rotation_window")
+_READ_ONLY: Final = frozenset({"name", "key", "role_id", "status", "token_reviewer_jwt_set"})
+"""Fields of responses that are not worth a report if no request has them."""
+
+_IMPLIED: Final = {"callback_mode": "client", "issuer_ref": "default"}
+"""OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
+
+
+def normalize_value(value: Any, field_type: str) -> Any:
+    """Return a field's value in the form in which servers are compared: durations in seconds, lists sorted."""
+    if isinstance(value, str) and "duration" in field_type:
+        with suppress(ValueError):
+            return parse_duration(value or "0s") // SECOND
+    if field_type == "stringlist" and isinstance(value, list | tuple):
+        return sorted(value, key=str)
+    return value
+
+
+def encode_value(value: Any, field_type: str, stored: Any) -> Any:
+    """Convert a value from a response to the form that a request needs. `stored` is the target's current value."""
+    if value is None:
+        value = type(stored)()  # null would leave the field unchanged
+    return write_json(value) if field_type == "text" and isinstance(value, dict) else value
+
+
+class Settings(Collection):
+    """One configuration, or the roles or users in a folder. Only the fields that the target declares are copied.
+
+    With `is_mount_new`, the import has enabled the mount, so a configuration that it has never seen is a default.
+    """
+
+    def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
+        super().__init__(migration, spec.kind, mount + spec.path, key)
+        self._mount = mount
+        self._spec = spec
+        self._is_mount_new = is_mount_new
+        self._is_single = not spec.path.endswith("/")
+        self._fields: dict[str, str] | None = None
+        self.can_delete = not self._is_single
+
+    async def list_names(self) -> list[str]:
+        """Return the names in the folder, or one empty name for a configuration that exists."""
+        if not self._is_single:
+            return await self.migration.source.list_tree(self._mount + (self._spec.list_path or self._spec.path))
+        return [] if await self.read(self.migration.source, "") is None else [""]
+
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read a setting, and report the secret that the source withholds."""
+        document = await self._read_document(server, name)
+        if document is None:
+            return None
+        if server is self.migration.source and self._needs_secret(document) and not self._spec.is_manual:
+            self.omit(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
+        return dict(self._spec.absent_means) | document
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        return await server.read(self.folder + name)
+
+    def _needs_secret(self, source: Body) -> bool:
+        return bool(self._spec.secret and (not self._spec.secret_if or source.get(self._spec.secret_if)))
+
+    async def _load_fields(self, name: str) -> dict[str, str]:
+        if self._fields is None:
+            response = await self.migration.target.read(f"sys/import/fields/{self.folder}{name}")
+            if response is None:
+                raise ItemFailed("the target does not have this path, or does not accept this name")
+            self._fields = response["fields"]
+        return self._fields
+
+    def _select_fields(self, name: str, source: Body, fields: dict[str, str]) -> Body:
+        """Return the fields to write, and report those that are set but cannot be written."""
+        source = {
+            field: value for field, value in source.items() if not (field in _RENAMED and f"token_{field}" in source)
+        }
+        if rotation := [field for field in _ROTATION if source.pop(field, None)]:
+            self.omit(name, f"{', '.join(rotation)}: set it after the cutover, or both servers would rotate")
+        in_use = {field for field, value in drop_empty(source).items() if value != _IMPLIED.get(field)}
+        if unknown := sorted(in_use - fields.keys() - _READ_ONLY):
+            self.omit(name, f"settings that the target does not have: {', '.join(unknown)}")
+        return {field: value for field, value in source.items() if field in fields}
+
+    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+        """Reduce both sides to the fields that the source returns and the target accepts."""
+        if self.is_target_missing:
+            return source, None
+        fields = await self._load_fields(name)
+        selected = self._select_fields(name, source, fields)
+
+        def normalize(document: Body) -> Body:
+            return drop_empty({field: normalize_value(document.get(field), fields[field]) for field in selected})
+
+        return normalize(source), None if target is None else normalize(target)
+
+    def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
+        """Leave a setting to the operator if it does not work without its secret, or a write would erase that."""
+        if self._spec.is_manual and (self._needs_secret(source) or self._needs_secret(target or {})):
+            raise NotImportable(f"the source does not return {self._spec.secret}: write this configuration yourself")
+
+    def is_default(self, _name: str, target: Body) -> bool:
+        """Return whether a configuration has never been written."""
+        return self._is_single and (self._is_mount_new or not any(value and value != "0s" for value in target.values()))
+
+    async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
+        """Write the fields. An empty one is sent only if it changes something, because not every path accepts it."""
+        fields, body = await self._load_fields(name), {}
+        for field, value in self._select_fields(name, source, fields).items():
+            stored = (target or {}).get(field)
+            if value or isinstance(value, int) or stored:
+                body[field] = encode_value(value, fields[field], stored)
+        await self.migration.target.write(self.folder + name, self._complete_body(body, source, target))
+
+    def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
+        return body
+
+
+class AppRoles(Settings):
+    """AppRoles, which keep their role IDs."""
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        role = await server.read(self.folder + name)
+        return role and {**role, **(await server.read(f"{self.folder}{name}/role-id") or {})}
+
+    def _complete_body(self, body: Body, _source: Body, target: Body | None) -> Body:
+        return (
+            body if target is None else {field: value for field, value in body.items() if field != "local_secret_ids"}
+        )
+
+
+class UserpassUsers(Settings):
+    """Userpass users. A new one has no password; a password that was set on the target stays."""
+
+    def _complete_body(self, body: Body, _source: Body, target: Body | None) -> Body:
+        return body if target is not None else {**body, "password_hash": NO_PASSWORD_HASH}
+
+
+class TokenRoles(Settings):
+    """Token roles. A deprecated field such as `period` is returned only if it was written without its successor."""
+
+    def _complete_body(self, body: Body, source: Body, _target: Body | None) -> Body:
+        for field in _RENAMED:
+            if source.get(field):
+                body[field] = body.pop(f"token_{field}")
+        return body
+
+
+class DatabaseConnections(Settings):
+    """Database connections. They are not verified, because they have no password yet."""
+
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        document = await server.read(self.folder + name)
+        if document is None:
+            return None
+        document |= document.pop("connection_details", None) or {}
+        document["root_rotation_statements"] = document.pop("root_credentials_rotate_statements", None)
+        document.pop("verify_connection", None)
+        return document
+
+    def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
+        return {**body, "verify_connection": False}
+
+
+SPECIAL_CASES: Final[dict[tuple[str, str], type[Settings]]] = {
+    ("approle", "role/"): AppRoles,
+    ("database", "config/"): DatabaseConnections,
+    ("token", "roles/"): TokenRoles,
+    ("userpass", "users/"): UserpassUsers,
+}
+"""The collections that need more than `Settings`, by mount type and path."""

@@ -1,0 +1,93 @@
+"""Find the collections of the source, and pass them through a round in the order of their dependencies."""
+
+from typing import Final
+
+from strongroom_client.response import Body
+from strongroom_node.cli.importer import catalog
+from strongroom_node.cli.importer.collection import Collection, Migration
+from strongroom_node.cli.importer.decision import Baseline, Status
+from strongroom_node.cli.importer.identity import GroupMembers, IdentityRecords
+from strongroom_node.cli.importer.kv import UnversionedSecrets, VersionedSecrets
+from strongroom_node.cli.importer.mounts import BUILTIN_PATHS, Mounts, identify_type, read_mount_table
+from strongroom_node.cli.importer.policies import ACLPolicies, PasswordPolicies
+from strongroom_node.cli.importer.rounds import Mode, Round
+from strongroom_node.cli.importer.servers import ItemFailed
+from strongroom_node.cli.importer.settings import SPECIAL_CASES, Settings
+from strongroom_node.cli.importer.transit import TransitKeys
+
+_NEW_MOUNTS: Final = "new mounts"
+"""The state's collection of the mounts that the import is enabling, until a round has written their configuration."""
+
+
+async def run_round(migration: Migration, current: Round) -> None:
+    """Visit everything that the source holds. Raises ImportFailed."""
+    source_table, target_table = await read_mount_table(migration.source), await read_mount_table(migration.target)
+    if current.mode is Mode.COPY:
+        for path in source_table.keys() - target_table.keys():
+            current.state.put(_NEW_MOUNTS, path, Baseline())
+    await current.visit([Mounts(migration, source_table, target_table)])
+    contents: list[Collection] = []
+    for path, entry in sorted(source_table.items()):
+        outcome, counterpart = current.outcomes.get(path), target_table.get(path)
+        is_planned = counterpart is None and outcome is not None and outcome.status is Status.CREATE
+        if path in BUILTIN_PATHS or not (
+            is_planned or (counterpart and identify_type(counterpart) == identify_type(entry))
+        ):
+            continue
+        migration.accessors[entry["accessor"]] = (counterpart or entry)["accessor"]
+        is_new = current.state.get(_NEW_MOUNTS, path) is not None
+        for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
+            collection.is_target_missing = is_planned
+            contents.append(collection)
+        omissions = catalog.AUTH_OMISSIONS if path.startswith("auth/") else catalog.ENGINE_OMISSIONS
+        await _report_omissions(migration, path, omissions.get(identify_type(entry), {}))
+    migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
+    await _report_omissions(migration, "", catalog.SYSTEM_LISTINGS)
+    await current.visit(
+        [
+            ACLPolicies(migration, "policies", "sys/policies/acl/"),
+            PasswordPolicies(migration, "password policies", "sys/policies/password/"),
+            IdentityRecords(migration, "entities", "entity"),
+            IdentityRecords(migration, "groups", "group"),
+            GroupMembers(migration),
+            *sorted(contents, key=lambda collection: collection.kind == "secrets"),
+        ]
+    )
+    await current.finish()
+    if current.mode is Mode.COPY:
+        for path in current.state.list_names(_NEW_MOUNTS):
+            current.state.put(_NEW_MOUNTS, path, None)
+
+
+def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
+    # With the accessor in the key, a mount that was replaced on the source does not look as if all was deleted.
+    mount_type, key = identify_type(entry), f"{path} {entry['accessor']} "
+    specs = (catalog.AUTH_SETTINGS if path.startswith("auth/") else catalog.ENGINE_SETTINGS).get(mount_type)
+    if specs is None:
+        migration.omissions.add((path, f"the contents of a {mount_type} mount: configure it again"))
+    collections: list[Collection] = [
+        SPECIAL_CASES.get((mount_type, spec.path), Settings)(
+            migration, path, spec, key + spec.path, is_mount_new=is_mount_new
+        )
+        for spec in specs or ()
+    ]
+    if mount_type == "kv-v1":
+        collections.append(UnversionedSecrets(migration, "secrets", path, key + "v1"))
+    elif mount_type == "kv-v2":
+        collections.append(VersionedSecrets(migration, "secrets", path, key + "v2"))
+    elif mount_type == "transit":
+        collections.append(TransitKeys(migration, "transit keys", path + "keys/", key + "keys/"))
+    return collections
+
+
+async def _report_omissions(migration: Migration, prefix: str, reasons: dict[str, str]) -> None:
+    for path, reason in reasons.items():
+        names = [""]
+        if path.endswith("/"):
+            names = []
+            try:
+                names = await migration.source.list_names(prefix + path)
+            except ItemFailed as error:
+                if getattr(error.__cause__, "status", 0) == 403:  # other errors mean that the source lacks the feature
+                    migration.omissions.add((prefix + path, f"the token cannot list this; if used: {reason}"))
+        migration.omissions.update((prefix + path + name, reason) for name in names)

@@ -1,0 +1,40 @@
+"""`operator import` from a real Vault server."""
+
+import pytest
+from support.conda import find_program
+from support.import_suite import MARKED, Importer, ImportSuite, list_paths, running_api
+
+pytestmark = pytest.mark.interop
+
+
+class TestVault(ImportSuite):
+    @pytest.fixture
+    def source(self):
+        with running_api(find_program("vault", "vault")) as api:
+            yield api
+
+    def test_types_that_only_vault_has_are_copied_or_reported(self, source, target, tmp_path):
+        for method in ("github", "ldap", "radius"):
+            source.post(f"sys/auth/{method}", type=method)
+        source.post("auth/ldap/config", url="ldap://127.0.0.1:1", binddn="cn=x", bindpass=MARKED, userdn="ou=people")
+        source.post("auth/ldap/groups/eng", policies="a,b")
+        source.post("auth/ldap/users/bob", groups="eng,ops", policies="a")
+        source.post("auth/radius/config", host="127.0.0.1", secret=MARKED)
+        source.post("auth/radius/users/bob", policies="a")
+        source.post("auth/github/config", organization="acme", organization_id=7, base_url="http://127.0.0.1:1/")
+        source.post("auth/github/map/teams/eng", value="a,b")
+        source.post("sys/mounts/terraform", type="terraform")
+        source.post("sys/mounts/rabbitmq", type="rabbitmq")
+        source.post("rabbitmq/roles/app", tags="management", vhosts='{"/": {"write": ".*", "read": ".*"}}')
+        source.post("sys/mounts/aws", type="aws")
+        source.post("aws/roles/app", credential_type="iam_user", policy_document='{"Version": "2012-10-17"}')
+
+        report = Importer(source, target, tmp_path).run("-yes")
+
+        assert list_paths(report, "omitted")["terraform/"] == "the type terraform is not supported"
+        assert target.get("auth/github/map/teams/eng")["value"] == "a,b"
+        assert target.get("rabbitmq/roles/app")["vhosts"] == source.get("rabbitmq/roles/app")["vhosts"]
+        assert target.get("aws/roles/app")["credential_type"] == "iam_user"
+        assert "does not return secret" in list_paths(report, "omitted")["auth/radius/config"]
+        assert target.get("auth/ldap/config")["userdn"] == "ou=people"
+        assert not [entry for entry in report["omitted"] if "does not have" in entry["reason"]]

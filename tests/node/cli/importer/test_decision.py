@@ -1,0 +1,54 @@
+"""The three-way comparison, against a model of two servers and an import that may be killed at any step."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_node.cli.importer.decision import CHANGES, UNCLAIMED, Baseline, Observation, Status, decide
+
+STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before write", "killed after write"])
+
+
+def run_round(baseline, source, target, step="round"):
+    """Return the status, the next baseline and the target's next value."""
+    status = decide(baseline, Observation(source, target, source, target))
+    if status is Status.EQUAL or (status in CHANGES and step == "round"):
+        return status, Baseline(source, source), source
+    if status in CHANGES:
+        return status, Baseline(UNCLAIMED, target, (source,)), source if step == "killed after write" else target
+    return status, baseline, target
+
+
+@given(st.lists(STEPS))
+def test_a_target_that_only_the_import_writes_converges_without_conflicts(steps):
+    baseline, source, target = Baseline(), "", ""
+    for number, step in enumerate([*steps, "round"]):
+        if step.endswith("source"):
+            source = f"s{number}" if step == "edit source" else ""
+        else:
+            status, baseline, target = run_round(baseline, source, target, step)
+            assert status is Status.EQUAL or status in CHANGES
+    assert target == source
+
+
+@given(st.lists(STEPS | st.just("edit target")))
+def test_an_edit_of_the_target_is_never_overwritten(steps):
+    baseline, source, target = Baseline(), "", ""
+    for number, step in enumerate(steps):
+        if step == "edit target":
+            target = f"t{number}"
+        elif step.endswith("source"):
+            source = f"s{number}" if step == "edit source" else ""
+        else:
+            before = target
+            status, baseline, target = run_round(baseline, source, target, step)
+            if before.startswith("t"):
+                assert (target, status in {Status.KEPT, Status.CONFLICT}) == (before, True)
+
+
+def test_an_item_deleted_on_the_target_is_not_created_again():
+    assert decide(Baseline("a", "a"), Observation("a", "", "a", "")) is Status.KEPT
+    assert decide(Baseline("a", "a"), Observation("b", "", "b", "")) is Status.CONFLICT
+
+
+def test_a_write_that_read_back_differently_is_not_repeated():
+    assert decide(Baseline("a", UNCLAIMED), Observation("a", "x", "a", "x")) is Status.DIFFERENT

@@ -1,0 +1,175 @@
+"""`operator import`: what it sends to which server, and how it fails. The tests with real sources are in `compat`."""
+
+import asyncio
+import io
+import json
+import ssl
+import time
+
+import pytest
+from cryptography import x509
+from support.certificates import SERVER, Authority
+from support.scripted_http import ScriptedServer, fail, respond
+
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
+
+SOURCE_TOKEN, TARGET_TOKEN, MARKED = "source-token-1", "target-token-2", "marked-s3cret-value"
+MOUNTS = {"kv/": {"type": "kv", "accessor": "kv_1"}}
+SUPPORT = {"auth_types": [], "secret_types": ["kv"], "default_policy": "", "fingerprint_key": "00"}
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+def data(value):
+    return respond(200, {"data": value})
+
+
+def health(cluster_id):
+    return respond(429, {"sealed": False, "cluster_id": cluster_id})  # as a standby responds
+
+
+def script_source(server):
+    server.script("sys/health", health("old"))
+    server.script("sys/mounts", data(MOUNTS))
+    server.script("kv", data({"keys": ["a"]}))
+    server.script("kv/a", data({MARKED: MARKED}))
+
+
+@pytest.fixture
+async def source():
+    async with ScriptedServer() as server:
+        script_source(server)
+        yield server
+
+
+@pytest.fixture
+async def target():
+    async with ScriptedServer() as server:
+        server.script("sys/health", health("new"))
+        server.script("sys/import", data(SUPPORT))
+        server.script("sys/mounts", data(MOUNTS))
+        server.script("kv/a", fail(404), respond(204, b""), data({MARKED: MARKED}))
+        yield server
+
+
+@pytest.fixture
+def strongroom(source, target, tmp_path):
+    async def run_import(*flags, stderr=None, **variables):
+        out, err = io.StringIO(), stderr or io.StringIO()
+        words = ["operator", "import", f"-from={source.address}", "-from-token-file=-"]
+        words += [f"-state={tmp_path}/import.state", f"-report={tmp_path}/import.report", *flags]
+        environment = {"VAULT_ADDR": target.address, "VAULT_TOKEN": TARGET_TOKEN, "HOME": str(tmp_path), **variables}
+        code = await asyncio.to_thread(run, words, environment, Streams(io.BytesIO(SOURCE_TOKEN.encode()), out, err))
+        text = out.getvalue() + err.getvalue()
+        files = "".join(path.read_text() for path in tmp_path.glob("import.*"))
+        assert not [secret for secret in (SOURCE_TOKEN, TARGET_TOKEN, MARKED) if secret in text + files]
+        assert TARGET_TOKEN not in repr(source.requests)
+        assert SOURCE_TOKEN not in repr(target.requests)
+        assert {request.method for request in source.requests} <= {"GET"}
+        return code, text
+
+    return run_import
+
+
+async def test_a_plan_writes_nothing_and_exits_with_2(strongroom, target):
+    code, text = await strongroom()
+    assert (code, {request.method for request in target.requests}) == (2, {"GET"})
+    assert "  create    kv/a\n" in text
+    assert "To import, add -yes" in text
+    assert "\r" not in text
+
+
+async def test_the_targets_namespace_and_credentials_do_not_reach_the_source(strongroom, source, target):
+    flags = ("-yes", "-from-namespace=old-team", "-header=X-Proxy=proxy-key")
+    assert (await strongroom(*flags, VAULT_NAMESPACE="new-team", VAULT_MFA="totp:123"))[0] == 0
+    assert source.sent_to("kv/a")[0].get_header("X-Vault-Namespace") == "old-team/"
+    assert target.sent_to("kv/a")[1].get_header("X-Vault-Namespace") == "new-team/"
+    assert not [text for text in ("proxy-key", "totp:123", "new-team") if text in repr(source.requests)]
+
+
+async def test_a_terminal_shows_a_progress_bar(strongroom):
+    assert "\r[" in (await strongroom(stderr=Terminal()))[1]
+
+
+@pytest.mark.parametrize("redirecting", ["source", "target"])
+async def test_a_redirect_to_the_other_server_is_not_followed(strongroom, source, target, redirecting):
+    server, other = (source, target) if redirecting == "source" else (target, source)
+    server.script("sys/mounts", respond(307, Location=f"{other.address}/v1/sys/mounts"))
+    code, text = await strongroom()
+    assert (code, "this redirect was not followed" in text) == (1, True)
+
+
+async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom, source, target):
+    target.script("sys/health", health("old"))
+    code, text = await strongroom("-yes")
+    assert (code, "are the same cluster" in text) == (1, True)
+    assert not [request for request in source.requests + target.requests if request.get_header("X-Vault-Token")]
+
+
+async def test_no_token_follows_an_address_that_moved_between_rounds(strongroom, source):
+    source.script("sys/health", health("old"), health("old"), health("new"))
+    code, text = await strongroom("-yes")
+    assert (code, "now leads to another cluster" in text) == (1, True)
+    assert source.requests[-1].target == "/v1/sys/health"
+
+
+async def test_a_conflict_names_neither_keys_nor_values(strongroom, target):
+    target.script("kv/a", data({"other": "value"}))
+    code, text = await strongroom("-yes", "-format=json")
+    assert (code, [entry["status"] for entry in json.loads(text)["problems"]]) == (1, ["conflict"])
+    assert {request.method for request in target.requests} == {"GET"}
+
+
+async def test_an_error_page_that_repeats_the_request_is_not_shown(strongroom, target):
+    target.script("kv/a", lambda request: fail(404) if request.method == "GET" else respond(400, request.body + b"!"))
+    code, text = await strongroom("-yes")
+    assert (code, "POST kv/a: status 400" in text) == (1, True)
+
+
+async def test_names_from_the_source_cannot_leave_their_mount_or_drive_the_terminal(strongroom, source, target):
+    source.script("kv", data({"keys": ["../sys/x", "b\x1b[2J"]}))
+    source.script("kv/b%1B%5B2J", data({"k": "v"}))
+    code, text = await strongroom()
+    assert (code, "\x1b" in text, "kv/b\\x1b[2J" in text) == (1, False, True)
+    assert "sys/x" not in repr(target.requests)
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        (["-follow"], "-follow needs -yes"),
+        (["-interval=1s"], "-interval needs -follow"),
+        (["-from="], "-from is required"),
+        (["-from=old:8200"], "http:// or https:// is missing"),
+        (["-output-policy"], "does not apply"),
+        (["-state=same", "-report=same"], "three different files"),
+        (["-report=missing-folder/report"], "Cannot write the report"),
+        ([f"-from-token-file={SOURCE_TOKEN}"], "does not name a readable text file"),
+    ],
+)
+async def test_a_wrong_flag_is_named_before_any_request(strongroom, source, target, flags, message):
+    code, text = await strongroom(*flags)
+    assert (code, message in text, source.requests + target.requests) == (1, True, [])
+
+
+@pytest.mark.integration
+async def test_the_source_has_its_own_tls_settings(strongroom, tmp_path):
+    ca = Authority(now=time.time() - 60)
+    leaf, client = ca.issue("old", names=[x509.DNSName("old.example")], usages=(SERVER,)), ca.issue("import")
+    files = {"ca": ca.pem, "server": leaf.pem + leaf.key_pem, "cert": client.pem, "key": client.key_pem}
+    for name, content in files.items():
+        (tmp_path / name).write_text(content)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=tmp_path / "ca")
+    context.load_cert_chain(tmp_path / "server")
+    context.verify_mode, context.verify_flags = ssl.CERT_REQUIRED, ssl.VERIFY_DEFAULT
+    async with ScriptedServer(ssl=context) as server:
+        script_source(server)
+        flags = [f"-from={server.address.replace('http', 'https')}", "-from-tls-server-name=old.example"]
+        flags += [f"-from-client-cert={tmp_path}/cert", f"-from-client-key={tmp_path}/key"]
+        code, text = await strongroom(*flags, VAULT_SKIP_VERIFY="true", VAULT_CACERT=f"{tmp_path}/ca")
+        assert (code, "certificate" in text, server.requests) == (1, True, [])
+        assert (await strongroom(*flags, f"-from-ca-cert={tmp_path}/ca"))[0] == 2
