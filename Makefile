@@ -140,7 +140,7 @@ interop: $(READY) ## Test against real programs from conda-forge: Terraform, Vau
 
 # At most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent.py test_agent_templates.py test_proxy.py test_client.py \
+  test_agent.py test_agent_templates.py test_proxy.py test_client.py test_import.py \
   test_kubernetes.py test_consul.py test_consul_engine.py test_database_redis.py test_seal_pkcs11.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 
 .PHONY: interop-ci
@@ -268,7 +268,7 @@ bench-full: $(READY) ## Run every benchmark, with a million records of each kind
 	@$(BENCH) compare --plan certificates
 	@$(BENCH) authority
 	@$(BENCH) databases
-	@for name in agent templates client ui search move verify; do $(BENCH) $$name; done
+	@for name in agent templates client ui search move verify import; do $(BENCH) $$name; done
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result

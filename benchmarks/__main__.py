@@ -13,6 +13,7 @@ PROGRAMS = {
     "diff": "benchmarks.report.difference",
     "expiry": "benchmarks.macro.expiry",
     "failover": "benchmarks.macro.failover",
+    "import": "benchmarks.macro.vault_import",
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
     "profile": "benchmarks.macro.profile",
