@@ -29,7 +29,7 @@ LEFT_OUT = (
     "/auth/token/(revoke|revoke-self|revoke-orphan|revoke-accessor)$",
     "/auth/token/(revoke|revoke-orphan|revoke-accessor)/",
     # Would make the server ask made-up hosts, or AWS and GitHub.
-    "/auth/(github|jwt|ldap|radius)/config|/auth/cert/crls/",
+    "/auth/(github|jwt|ldap|okta|radius)/config|/auth/cert/crls/",
     "/auth/(aws|github|kubernetes)/login$|/auth/aws/(role/{role}|config/rotate-root)$",
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
@@ -37,7 +37,7 @@ LEFT_OUT = (
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
-METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "radius", "userpass")
+METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
 ENGINES = ("aws", "consul", "database", "pki", "rabbitmq", "ssh", "totp", "transit")
 
 

@@ -75,6 +75,11 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
     },
     "oidc": _JWT,
     "pki": {"roles/{name}": {"allowed_domains": ["example.com"], "key_type": "ec", "max_ttl": 3600}},
+    "okta": {
+        "config": {"org_name": "shop", "base_url": "okta.test", "bypass_okta_mfa": True},
+        "groups/{name+}": {"policies": ["dev", "ops"]},
+        "users/{name+}": {"groups": ["ops"], "policies": ["dev"]},
+    },
     "radius": {
         "config": {"host": "10.0.0.1", "secret": "s3cret", "read_timeout": 3},
         "users/{name+}": {"policies": ["dev", "ops"]},

@@ -38,6 +38,7 @@ ITEMS = {
     "auth/kubernetes": ("role", {"bound_service_account_names": "app", "bound_service_account_namespaces": "shop"}),
     "auth/ldap": ("groups", {"policies": "team"}),
     "auth/oidc": ("role", {"allowed_redirect_uris": "http://127.0.0.1:1/back", "user_claim": "email"}),
+    "auth/okta": ("groups", {"policies": "team"}),
     "auth/radius": ("users", {"policies": "team"}),
     "auth/userpass": ("users", {"password": "pw", "token_policies": "team"}),
     "auth/token": ("roles", {"allowed_policies": "team"}),

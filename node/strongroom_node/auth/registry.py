@@ -15,6 +15,7 @@ BUILTIN: Final[dict[str, str]] = {
     "kubernetes": "strongroom_node.auth.kubernetes",
     "ldap": "strongroom_node.auth.ldap",
     "oidc": "strongroom_node.auth.jwt",
+    "okta": "strongroom_node.auth.okta",
     "radius": "strongroom_node.auth.radius",
     "userpass": "strongroom_node.auth.userpass",
 }

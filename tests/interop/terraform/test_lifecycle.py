@@ -34,6 +34,7 @@ WITHOUT_IMPORTER = {
     "vault_identity_oidc_client",
     "vault_identity_oidc_key_allowed_client_id",
     "vault_identity_oidc_provider",
+    "vault_okta_auth_backend_user",
     "vault_pki_secret_backend_acme_eab",
     "vault_pki_secret_backend_cert",
     "vault_pki_secret_backend_config_ca",
@@ -75,6 +76,7 @@ NOT_IMPORTED = {
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions"},
     "vault_ldap_auth_backend": {"bindpass", "client_tls_cert", "client_tls_key"},
+    "vault_okta_auth_backend": {"token"},
     "vault_pki_secret_backend_key": {"key_bits", "type"},
     "vault_rabbitmq_secret_backend": {
         "connection_uri",

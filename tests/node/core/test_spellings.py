@@ -30,6 +30,7 @@ CASELESS = {
     "auth/userpass/users/{}": {"password": "p"},
     "auth/ldap/users/{}": {"policies": "p"},
     "auth/ldap/groups/{}": {"policies": "p"},
+    "auth/okta/groups/{}": {"policies": "p"},
     "auth/radius/users/{}": {"policies": "p"},
     "auth/jwt/role/{}": {"role_type": "jwt", "user_claim": "sub", "bound_subject": "x"},
     "auth/kubernetes/role/{}": BOUND,

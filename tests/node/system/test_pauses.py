@@ -26,7 +26,7 @@ MANY = 10_000
 TEXT = "a.b " * 25_000
 POLICY = "".join(f'path "secret/data/{number}/*" {{ capabilities = ["read"] }}\n' for number in range(MANY))
 ENGINES = ("kv-v1", "kv-v2", "ssh", "totp", "transit")
-METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc", "radius", "userpass")
+METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc", "okta", "radius", "userpass")
 ENDS_IT_ALL = re.compile(r"sys/(seal|step-down|storage/raft/.*)|auth/token/revoke-self")
 """What would leave nobody to ask, or nobody who may ask."""
 

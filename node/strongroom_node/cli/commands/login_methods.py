@@ -11,6 +11,7 @@ from strongroom_client.aws_signature import AWSKeys
 from strongroom_client.errors import APIError, CredentialsUnavailable
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.commands import login_okta
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
 
@@ -139,7 +140,7 @@ Configuration:
     "userpass": Method(_log_in_with_password, _PASSWORD_HELP),
     "ldap": Method(_log_in_with_ldap, _PASSWORD_HELP),
     "radius": Method(_log_in_with_password, _PASSWORD_HELP),
-    "okta": Method(_log_in_with_password, _PASSWORD_HELP),
+    "okta": Method(login_okta.authenticate, login_okta.HELP),
     "github": Method(
         _log_in_with_github,
         """Usage: {program} login -method={type} [CONFIG K=V...]

@@ -100,6 +100,13 @@ auth/ldap/groups/{} delete=ldap-delete-group get=ldap-read-group post=ldap-write
 auth/ldap/login/{} post=ldap-login
 auth/ldap/users get=ldap-list-users
 auth/ldap/users/{} delete=ldap-delete-user get=ldap-read-user post=ldap-write-user
+auth/okta/config get=okta-read-configuration post=okta-configure
+auth/okta/groups get=okta-list-groups
+auth/okta/groups/{} delete=okta-delete-group get=okta-read-group post=okta-write-group
+auth/okta/login/{} post=okta-login
+auth/okta/users get=okta-list-users
+auth/okta/users/{} delete=okta-delete-user get=okta-read-user post=okta-write-user
+auth/okta/verify/{} get=okta-verify
 auth/radius/config get=radius-read-configuration post=radius-configure
 auth/radius/login post=radius-login
 auth/radius/login/{} post=radius-login-with-username

@@ -5,7 +5,7 @@ import { Button, Field, focus, Notice, Options, Standalone } from "../components
 import { h, redraw } from "../render.js";
 import { logIn, session } from "../session.js";
 
-const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP", oidc: "OIDC", radius: "RADIUS" };
+const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP", oidc: "OIDC", okta: "Okta", radius: "RADIUS" };
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {

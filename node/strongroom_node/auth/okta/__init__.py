@@ -1,0 +1,17 @@
+"""The Okta auth method: users log in with a password, and a second factor, that Okta verifies."""
+
+from strongroom_node.auth.okta import config, login, mappings
+from strongroom_node.auth.okta.engine import OktaEngine
+from strongroom_node.sdk.api import EngineType
+
+ENGINE = EngineType(
+    name="okta",
+    summary="Authenticates users against Okta.",
+    make=OktaEngine,
+    paths=(*config.PATHS, *mappings.PATHS, *login.PATHS),
+    is_auth=True,
+    login_path="login/{username}",
+    renew_login=login.renew,
+    help="Okta verifies the password and a push or TOTP factor. Policies are assigned in this mount, to users and to "
+    "groups. With an API token, a user's groups also come from Okta.",
+)

@@ -1,0 +1,134 @@
+"""Okta logins against a fake Okta."""
+
+import subprocess
+
+import hvac
+import pytest
+from support.fake_cloud import CloudProxy
+from support.fake_okta import API_TOKEN, CODE, CONFIG, NUMBER, PASSWORD, FakeOkta
+from support.node import running_node
+from support.server import BINARY, clean_environment, running_dev
+
+from strongroom_node.auth.okta import login
+from strongroom_node.sdk.errors import CredentialsInvalid, Unavailable, UpstreamFailed
+
+pytestmark = pytest.mark.integration
+
+LOGIN = ("update", "auth/okta/login/ann", "")
+
+
+@pytest.fixture
+def okta():
+    return FakeOkta()
+
+
+@pytest.fixture
+def proxy(okta, monkeypatch):
+    with CloudProxy(okta) as running:
+        running.install(monkeypatch)
+        yield running
+
+
+@pytest.fixture
+async def node(proxy, monkeypatch):
+    monkeypatch.setattr(login, "PUSH_POLL_INTERVAL_SECONDS", 0)
+    async with running_node() as running:
+        await running.ask("update", "sys/auth/okta", type="okta")
+        await running.ask("update", "auth/okta/config", **CONFIG)
+        await running.ask("update", "auth/okta/groups/ops team", policies="ops")
+        await running.ask("update", "auth/okta/groups/SHOP", policies="shop")
+        await running.ask("update", "auth/okta/groups/local", policies="local")
+        await running.ask("update", "auth/okta/users/ann@example.com", groups="local", policies="own")
+        yield running
+
+
+async def test_policies_come_from_all_pages_of_groups_and_from_the_user(node):
+    short = (await node.ask(*LOGIN, password=PASSWORD)).auth
+    assert sorted(short.policies) == ["default", "local", "ops", "own", "shop"]
+    full = (await node.ask("update", "auth/okta/login/ANN@example.com", "", password=PASSWORD)).auth
+    assert (full.entity_id, full.policies) == (short.entity_id, short.policies)
+    await node.ask("update", "auth/okta/config", api_token="")
+    assert sorted((await node.ask(*LOGIN, password=PASSWORD)).auth.policies) == ["default", "local", "own"]
+
+
+@pytest.mark.parametrize("status", ["LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", "MFA_CHALLENGE", "NEW_STATE"])
+async def test_other_states_look_like_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
+    await node.ask("update", "auth/okta/config", bypass_okta_mfa=True)
+    wrong = await node.refusal(*LOGIN, password="wrong")
+    okta.status = status
+    error = await node.refusal(*LOGIN, password=PASSWORD)
+    assert (type(error), error.messages) == (CredentialsInvalid, wrong.messages)
+
+
+async def test_a_second_factor_is_required_unless_it_is_bypassed(node, okta):
+    okta.status, okta.push_result = "MFA_REQUIRED", "REJECTED"
+    assert "denied" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD, totp="000000"), CredentialsInvalid)
+    assert "provider" in str(await node.refusal(*LOGIN, password=PASSWORD, totp=CODE, provider="OKTA"))
+    assert (await node.ask(*LOGIN, password=PASSWORD, totp=CODE, provider="google")).auth
+    okta.push_result = "WAITING"
+    assert "in time" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    okta.has_challenge = True
+    assert "nonce" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    okta.status = "MFA_ENROLL"
+    assert "enrollment" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    await node.ask("update", "auth/okta/config", bypass_okta_mfa=True)
+    assert (await node.ask(*LOGIN, password=PASSWORD)).auth
+
+
+async def test_a_renewal_needs_an_active_account_and_the_same_policies(node, okta):
+    okta.status = "MFA_REQUIRED"
+    renewal = ("update", "auth/token/renew-self", (await node.ask(*LOGIN, password=PASSWORD)).auth.client_token)
+    okta.push_result = "REJECTED"
+    assert (await node.ask(*renewal)).auth
+    okta.status = "LOCKED_OUT"
+    await node.refusal(*renewal)
+    okta.status, okta.groups = "SUCCESS", ["Shop"]
+    assert "policies have changed" in str(await node.refusal(*renewal))
+
+
+async def test_failures_of_okta_name_their_cause(node, okta):
+    okta.inject(status=429)
+    assert "rate limit" in str(await node.refusal(*LOGIN, password=PASSWORD))
+    okta.is_down = True
+    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD), Unavailable)
+    okta.is_down = False
+    await node.ask("update", "auth/okta/config", api_token="revoked")
+    assert "api_token" in str(await node.refusal(*LOGIN, password=PASSWORD))
+
+
+async def test_the_api_token_never_leaves_its_organization(node, okta, proxy):
+    okta.link_host = "other.okta.test"
+    assert isinstance(await node.refusal(*LOGIN, password=PASSWORD), UpstreamFailed)
+    assert proxy.rejected_hosts == []
+    assert "api_token" in str(await node.refusal("update", "auth/okta/config", org_name="other"))
+    assert "base_url" in str(await node.refusal("update", "auth/okta/config", base_url="okta.test/x", api_token="t"))
+    assert API_TOKEN not in str((await node.ask("read", "auth/okta/config")).data)
+
+
+def test_hvac_configures_the_method_and_the_cli_shows_a_number_challenge(okta, proxy, tmp_path):
+    with running_dev(proxy.environment) as server:
+        client = hvac.Client(server.address, server.token)
+        client.sys.enable_auth_method("okta")
+        for read in (client.auth.okta.read_config, client.auth.okta.list_users, client.auth.okta.list_groups):
+            with pytest.raises(hvac.exceptions.InvalidPath):
+                read()
+        client.auth.okta.register_group("shop", policies=["shop"])
+        client.auth.okta.register_user("ann")
+        assert client.auth.okta.read_user("ann")["data"] == {"groups": [], "policies": []}
+        client.auth.okta.configure(ttl="1h", **CONFIG)
+        assert client.auth.okta.login("ann", PASSWORD)["auth"]["policies"] == ["default", "shop"]
+        client.adapter.close()
+
+        okta.status, okta.push_result, okta.has_challenge = "MFA_REQUIRED", "WAITING", True
+        command = [BINARY, "login", "-method=okta", "-no-store", "username=ann", "password=-"]
+        environment = clean_environment(tmp_path, {"VAULT_ADDR": server.address})
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        with subprocess.Popen(command, env=environment, text=True, **pipes) as cli:
+            cli.stdin.write(PASSWORD)
+            cli.stdin.close()
+            assert str(NUMBER) in cli.stderr.readline()
+            okta.push_result = "SUCCESS"
+            assert "shop" in cli.stdout.read()
+        assert cli.returncode == 0
+        assert PASSWORD not in server.log
