@@ -268,7 +268,7 @@ bench-full: $(READY) ## Run every benchmark, with a million records of each kind
 	@$(BENCH) compare --plan certificates
 	@$(BENCH) authority
 	@$(BENCH) databases
-	@for name in agent templates client ui search move verify import; do $(BENCH) $$name; done
+	@for name in agent templates client ui search usage move verify import; do $(BENCH) $$name; done
 
 .PHONY: bench-check
 bench-check: $(READY) ## Fail if a request costs much more than in the committed result

@@ -21,6 +21,7 @@ PROGRAMS = {
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",
     "search": "benchmarks.macro.search",
+    "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",
