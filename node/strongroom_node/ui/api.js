@@ -13,24 +13,24 @@ export const setToken = (value) => (token = value);
 
 /** A failed request. `status` is 0 if the server was unreachable. */
 export class APIError extends Error {
-  constructor(status, message, request, body) {
-    super(message);
-    Object.assign(this, { status, request, body });
-  }
+	constructor(status, message, request, body) {
+		super(message);
+		Object.assign(this, { status, request, body });
+	}
 }
 
 /** Parse JSON without rounding integers beyond 2^53, so that editing a secret does not corrupt its other keys. */
 export function parseJSON(text) {
-  if (!JSON.rawJSON || !/\d{16}/.test(text)) return JSON.parse(text);
-  const isRounded = (value) => Number.isInteger(value) && !Number.isSafeInteger(value);
-  return JSON.parse(text, (_, value, { source }) => (isRounded(value) ? JSON.rawJSON(source) : value));
+	if (!JSON.rawJSON || !/\d{16}/.test(text)) return JSON.parse(text);
+	const isRounded = (value) => Number.isInteger(value) && !Number.isSafeInteger(value);
+	return JSON.parse(text, (_, value, { source }) => (isRounded(value) ? JSON.rawJSON(source) : value));
 }
 
 /** Return the URL of a request, from `/v1/` on. */
 export function formatURL({ method, path, query }) {
-  const entries = Object.entries({ ...query, list: method === "LIST" || null });
-  const parameters = new URLSearchParams(entries.filter(([, value]) => value != null && value !== ""));
-  return `/v1/${encodePath(path)}${parameters.size ? `?${parameters}` : ""}`;
+	const entries = Object.entries({ ...query, list: method === "LIST" || null });
+	const parameters = new URLSearchParams(entries.filter(([, value]) => value != null && value !== ""));
+	return `/v1/${encodePath(path)}${parameters.size ? `?${parameters}` : ""}`;
 }
 
 /**
@@ -38,56 +38,56 @@ export function formatURL({ method, path, query }) {
  * list finds nothing. Throws APIError.
  */
 export async function send(request) {
-  const { method, path, body, signal } = request;
-  // The browser would resolve these segments, and send the request to another path.
-  if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new APIError(400, "A path cannot have . or .. as a segment.", request);
-  const isRead = method === "GET" || method === "LIST";
-  const headers = {
-    "X-Vault-Request": "true",
-    "X-Vault-Token": request.token ?? token,
-    "X-Vault-Namespace": currentRoute().query.namespace,
-    "Content-Type": body && "application/json",
-    Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
-  };
-  let response, text;
-  try {
-    response = await fetch(formatURL(request), {
-      method: isRead ? "GET" : method,
-      headers: Object.entries(headers).filter(([, value]) => value),
-      body: body && JSON.stringify(body),
-      signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal].filter(Boolean)),
-    });
-    text = await response.text();
-  } catch (error) {
-    if (signal?.aborted) throw error;
-    const outcome = isRead ? "" : " The request may or may not have been applied.";
-    throw new APIError(0, `The server is unreachable.${outcome}`, request);
-  }
-  return decodeResponse(request, response, text, isRead);
+	const { method, path, body, signal } = request;
+	// The browser would resolve these segments, and send the request to another path.
+	if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new APIError(400, "A path cannot have . or .. as a segment.", request);
+	const isRead = method === "GET" || method === "LIST";
+	const headers = {
+		"X-Vault-Request": "true",
+		"X-Vault-Token": request.token ?? token,
+		"X-Vault-Namespace": currentRoute().query.namespace,
+		"Content-Type": body && "application/json",
+		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
+	};
+	let response, text;
+	try {
+		response = await fetch(formatURL(request), {
+			method: isRead ? "GET" : method,
+			headers: Object.entries(headers).filter(([, value]) => value),
+			body: body && JSON.stringify(body),
+			signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal].filter(Boolean)),
+		});
+		text = await response.text();
+	} catch (error) {
+		if (signal?.aborted) throw error;
+		const outcome = isRead ? "" : " The request may or may not have been applied.";
+		throw new APIError(0, `The server is unreachable.${outcome}`, request);
+	}
+	return decodeResponse(request, response, text, isRead);
 }
 
 function decodeResponse(request, response, text, isRead) {
-  const status = response.headers.has("Preference-Applied") ? 404 : response.status;
-  const isJSON = response.headers.get("Content-Type")?.includes("json");
-  const body = text && isJSON ? parseJSON(text) : text ? { data: { text } } : {};
-  if (status < 300) return body;
-  // The 404 for a deleted version of a secret still describes that version.
-  if (status === 404 && isRead) return Object.keys(body.data ?? {}).length ? body : null;
-  const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
-  const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
-  if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));
-  throw error;
+	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
+	const isJSON = response.headers.get("Content-Type")?.includes("json");
+	const body = text && isJSON ? parseJSON(text) : text ? { data: { text } } : {};
+	if (status < 300) return body;
+	// The 404 for a deleted version of a secret still describes that version.
+	if (status === 404 && isRead) return Object.keys(body.data ?? {}).length ? body : null;
+	const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
+	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
+	if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));
+	throw error;
 }
 
 /** Return the `data` of a path, or null if it does not exist. */
 export async function read(path, query, signal) {
-  const body = await send({ method: "GET", path, query, signal });
-  return body && (body.data ?? body);
+	const body = await send({ method: "GET", path, query, signal });
+	return body && (body.data ?? body);
 }
 
 /** Return `{keys, key_info}` of a path. `query` may have `after` and `limit`. */
 export async function list(path, query, signal) {
-  return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal }))?.data };
+	return { keys: [], key_info: {}, ...(await send({ method: "LIST", path, query, signal }))?.data };
 }
 
 export const write = (path, body = {}, signal) => send({ method: "POST", path, body, signal });
@@ -98,19 +98,19 @@ export const remove = (path) => send({ method: "DELETE", path });
  * The path of a list ends with a slash. If the token may not look them up, the server decides on each request.
  */
 export async function loadCapabilities(paths) {
-  const granted = new Map();
-  const unique = [...new Set(paths)];
-  try {
-    for (let start = 0; start < unique.length; start += CAPABILITY_PATHS_MAX) {
-      const { data } = await write("sys/capabilities-self", { paths: unique.slice(start, start + CAPABILITY_PATHS_MAX) });
-      for (const [path, capabilities] of Object.entries(data)) granted.set(path, capabilities);
-    }
-  } catch (error) {
-    if (error.status === 403) return () => true;
-    throw error;
-  }
-  return (path, ...needed) => {
-    const capabilities = granted.get(path.trim()) ?? []; // the server trims each path
-    return capabilities.includes("root") || needed.every((capability) => capabilities.includes(capability));
-  };
+	const granted = new Map();
+	const unique = [...new Set(paths)];
+	try {
+		for (let start = 0; start < unique.length; start += CAPABILITY_PATHS_MAX) {
+			const { data } = await write("sys/capabilities-self", { paths: unique.slice(start, start + CAPABILITY_PATHS_MAX) });
+			for (const [path, capabilities] of Object.entries(data)) granted.set(path, capabilities);
+		}
+	} catch (error) {
+		if (error.status === 403) return () => true;
+		throw error;
+	}
+	return (path, ...needed) => {
+		const capabilities = granted.get(path.trim()) ?? []; // the server trims each path
+		return capabilities.includes("root") || needed.every((capability) => capabilities.includes(capability));
+	};
 }

@@ -11,28 +11,28 @@ let view = () => null;
 let controller = new AbortController();
 
 async function openScreen(signal) {
-  if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
-  if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, signal);
-  if (!session.token && !isSealed()) return openLogin();
-  return (await import("./shell.js")).openShell(signal);
+	if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
+	if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, signal);
+	if (!session.token && !isSealed()) return openLogin();
+	return (await import("./shell.js")).openShell(signal);
 }
 
 async function switchScreen() {
-  controller.abort();
-  const { signal } = (controller = new AbortController());
-  const opened = await openScreen(signal);
-  if (!signal.aborted) view = opened;
-  redraw();
+	controller.abort();
+	const { signal } = (controller = new AbortController());
+	const opened = await openScreen(signal);
+	if (!signal.aborted) view = opened;
+	redraw();
 }
 
 if (vaultPath?.endsWith("/oidc/callback")) {
-  switchScreen();
+	switchScreen();
 } else {
-  if (vaultPath !== undefined && !provider) {
-    const { namespace, version } = Object.fromEntries(new URLSearchParams(location.search));
-    history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
-  }
-  sessionEvents.addEventListener("change", switchScreen);
-  startSession().then(switchScreen);
+	if (vaultPath !== undefined && !provider) {
+		const { namespace, version } = Object.fromEntries(new URLSearchParams(location.search));
+		history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
+	}
+	sessionEvents.addEventListener("change", switchScreen);
+	startSession().then(switchScreen);
 }
 mount(() => view(), document.getElementById("app"));

@@ -3,9 +3,9 @@
 import { loadCapabilities, read } from "./api.js";
 
 const ICONS = {
-  kv: "key", generic: "key", cubbyhole: "box", database: "database", pki: "certificate", cert: "certificate",
-  aws: "cloud", ssh: "terminal", totp: "clock", transit: "swap", rabbitmq: "swap", identity: "user", token: "key",
-  approle: "box", kubernetes: "cluster", jwt: "shield", oidc: "shield",
+	kv: "key", generic: "key", cubbyhole: "box", database: "database", pki: "certificate", cert: "certificate",
+	aws: "cloud", ssh: "terminal", totp: "clock", transit: "swap", rabbitmq: "swap", identity: "user", token: "key",
+	approle: "box", kubernetes: "cluster", jwt: "shield", oidc: "shield",
 };
 const documents = new Map();
 
@@ -16,30 +16,30 @@ export const findIcon = (type, isAuth) => ICONS[type] ?? (isAuth ? "user" : "box
 
 /** Return the OpenAPI document of one mount. */
 export function loadDocument(mountPath) {
-  if (!documents.has(mountPath)) {
-    const loading = read("sys/internal/specs/openapi", { mount: mountPath });
-    documents.set(mountPath, loading);
-    loading.catch(() => documents.delete(mountPath));
-  }
-  return documents.get(mountPath);
+	if (!documents.has(mountPath)) {
+		const loading = read("sys/internal/specs/openapi", { mount: mountPath });
+		documents.set(mountPath, loading);
+		loading.catch(() => documents.delete(mountPath));
+	}
+	return documents.get(mountPath);
 }
 
 export async function refreshMounts() {
-  const { secret, auth } = await read("sys/internal/ui/mounts");
-  const describe = (isAuth) => ([path, mount]) =>
-    ({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
-  catalog.mounts = [...Object.entries(secret).map(describe(false)), ...Object.entries(auth).map(describe(true))];
-  const pki = Object.keys(secret).filter((path) => secret[path].type === "pki");
-  const can = await loadCapabilities(pki.map((path) => `${path}inventory`));
-  catalog.searchablePKI = pki.filter((path) => can(`${path}inventory`, "read"));
-  for (const path of documents.keys()) if (path !== "sys/") documents.delete(path);
+	const { secret, auth } = await read("sys/internal/ui/mounts");
+	const describe = (isAuth) => ([path, mount]) =>
+		({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
+	catalog.mounts = [...Object.entries(secret).map(describe(false)), ...Object.entries(auth).map(describe(true))];
+	const pki = Object.keys(secret).filter((path) => secret[path].type === "pki");
+	const can = await loadCapabilities(pki.map((path) => `${path}inventory`));
+	catalog.searchablePKI = pki.filter((path) => can(`${path}inventory`, "read"));
+	for (const path of documents.keys()) if (path !== "sys/") documents.delete(path);
 }
 
 /** Load everything for a new token or namespace. `paths` are those whose capabilities the navigation needs. */
 export async function loadCatalog(paths) {
-  documents.clear();
-  const [system, can] = await Promise.all([loadDocument("sys/"), loadCapabilities(paths), refreshMounts()]);
-  Object.assign(catalog, { endpoints: system.paths, can });
+	documents.clear();
+	const [system, can] = await Promise.all([loadDocument("sys/"), loadCapabilities(paths), refreshMounts()]);
+	Object.assign(catalog, { endpoints: system.paths, can });
 }
 
 /** Return whether the server has an endpoint, named as in OpenAPI: `sys/policies/acl/{name}`. */

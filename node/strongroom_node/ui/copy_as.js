@@ -11,55 +11,55 @@ export const OPERATIONS = { ...VERBS, POST: "update" };
 
 // Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes.
 const quote = (word) => /^[\w@%+=:,./-]+$/.test(word) ? word
-  : `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
+	: `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
 
 const isFilled = ([, value]) => value != null && value !== "";
 const formatDocument = (value) => `<<'EOF'\n${JSON.stringify(value, null, 2)}\nEOF`;
 
 function mask(fields, secrets = []) {
-  return Object.fromEntries(
-    Object.entries(fields).map(([name, value]) => [name, secrets.includes(name) ? `<${name}>` : value]));
+	return Object.fromEntries(
+		Object.entries(fields).map(([name, value]) => [name, secrets.includes(name) ? `<${name}>` : value]));
 }
 
 // Return null if `name=value` cannot express the field. The CLI reads `@file` and `-` instead of passing them on.
 function formatArgument(name, value) {
-  const isWordList = Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
-  const text = isWordList ? value.join(",") : String(value);
-  const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
-  return isPlain ? quote(`${name}=${text}`) : null;
+	const isWordList = Array.isArray(value) && value.every((item) => typeof item === "string" && !item.includes(","));
+	const text = isWordList ? value.join(",") : String(value);
+	const isPlain = (isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
+	return isPlain ? quote(`${name}=${text}`) : null;
 }
 
 export function formatCLI(request, namespace) {
-  const { method, path, query = {}, secrets = [] } = request;
-  const fields = request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
-  const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
-  const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
-  // The last word can come from a link. As a flag, such as -address, it would send the token to another server.
-  const safe = words.at(-1).startsWith("-") ? words.toSpliced(-1, 0, "--") : words;
-  const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...safe.map(quote)];
-  const hidden = entries.filter(([name]) => secrets.includes(name));
-  const rest = entries.map(([name, value]) =>
-    secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value));
-  // Standard input can supply only one value.
-  if (hidden.length > 1 || rest.includes(null)) return `${start.join(" ")} - ${formatDocument(mask(fields, secrets))}`;
-  return [start.join(" "), ...rest].join(rest.length > 3 ? " \\\n  " : " ");
+	const { method, path, query = {}, secrets = [] } = request;
+	const fields = request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
+	const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
+	const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
+	// The last word can come from a link. As a flag, such as -address, it would send the token to another server.
+	const safe = words.at(-1).startsWith("-") ? words.toSpliced(-1, 0, "--") : words;
+	const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...safe.map(quote)];
+	const hidden = entries.filter(([name]) => secrets.includes(name));
+	const rest = entries.map(([name, value]) =>
+		secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value));
+	// Standard input can supply only one value.
+	if (hidden.length > 1 || rest.includes(null)) return `${start.join(" ")} - ${formatDocument(mask(fields, secrets))}`;
+	return [start.join(" "), ...rest].join(rest.length > 3 ? " \\\n  " : " ");
 }
 
 export function formatCurl(request, origin, namespace) {
-  const { method, body, secrets } = request;
-  const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
-  if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
-  if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
-  lines.push(quote(origin + formatURL(request)));
-  if (body && Object.keys(body).length) {
-    const isNested = request.data && request.data === body.data;
-    lines.push(`--data-binary @- ${formatDocument(isNested ? { ...body, data: mask(body.data, secrets) } : mask(body, secrets))}`);
-  }
-  return lines.join(" \\\n  ");
+	const { method, body, secrets } = request;
+	const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
+	if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
+	if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
+	lines.push(quote(origin + formatURL(request)));
+	if (body && Object.keys(body).length) {
+		const isNested = request.data && request.data === body.data;
+		lines.push(`--data-binary @- ${formatDocument(isNested ? { ...body, data: mask(body.data, secrets) } : mask(body, secrets))}`);
+	}
+	return lines.join(" \\\n  ");
 }
 
 export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo }) {
-  const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
-  const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
-  return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;
+	const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
+	const names = [...capabilities, ...(sudo ? ["sudo"] : [])].map((name) => `"${name}"`);
+	return `path ${JSON.stringify(target)} {\n  capabilities = [${names.join(", ")}]\n}`;
 }

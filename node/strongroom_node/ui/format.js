@@ -2,44 +2,44 @@
 
 const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
 const WORDS = Object.fromEntries(
-  ("ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
-    "OCSP OIDC Okta OTP OU PEM PingID PKI SANs SSH STS TLS TOTP TTL URI URL URLs").split(" ").map((word) => [word.toLowerCase(), word]));
+	("ACL ACME API ARN AWS CA CAS CIDR CIDRs CN CRL CRLs CSR DN DNS Duo EAB EC2 HMAC HTTP IAM ID IDs IP JSON JWKS JWT KV LDAP MFA " +
+		"OCSP OIDC Okta OTP OU PEM PingID PKI SANs SSH STS TLS TOTP TTL URI URL URLs").split(" ").map((word) => [word.toLowerCase(), word]));
 
 /** Format seconds exactly, in a form that the server accepts: `1h30m`. */
 export function formatDuration(seconds) {
-  let rest = Math.round(Math.abs(seconds));
-  const parts = UNITS.map(([unit, size]) => {
-    // The server accepts days only on their own.
-    const count = unit === "d" && rest % size ? 0 : Math.floor(rest / size);
-    rest -= count * size;
-    return count ? `${count}${unit}` : "";
-  });
-  return (seconds < 0 ? "-" : "") + (parts.join("") || "0s");
+	let rest = Math.round(Math.abs(seconds));
+	const parts = UNITS.map(([unit, size]) => {
+		// The server accepts days only on their own.
+		const count = unit === "d" && rest % size ? 0 : Math.floor(rest / size);
+		rest -= count * size;
+		return count ? `${count}${unit}` : "";
+	});
+	return (seconds < 0 ? "-" : "") + (parts.join("") || "0s");
 }
 
 /** Format seconds in their largest unit: `3 hours`. */
 export function formatSpan(seconds) {
-  const units = [["year", 31_536_000], ["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
-  const [unit, size] = units.find(([, each]) => seconds >= each * (each > 60 ? 2 : 1)) ?? units.at(-1);
-  return pluralize(Math.round(seconds / size), unit);
+	const units = [["year", 31_536_000], ["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
+	const [unit, size] = units.find(([, each]) => seconds >= each * (each > 60 ? 2 : 1)) ?? units.at(-1);
+	return pluralize(Math.round(seconds / size), unit);
 }
 
 /** Format an RFC 3339 time or milliseconds as `3 hours ago` or `in 2 days`. */
 export function formatRelative(time, now = Date.now()) {
-  const seconds = (new Date(time) - now) / 1000;
-  if (Math.abs(seconds) < 10) return "just now";
-  return seconds < 0 ? `${formatSpan(-seconds)} ago` : `in ${formatSpan(seconds)}`;
+	const seconds = (new Date(time) - now) / 1000;
+	if (Math.abs(seconds) < 10) return "just now";
+	return seconds < 0 ? `${formatSpan(-seconds)} ago` : `in ${formatSpan(seconds)}`;
 }
 
 export const formatTime = (time) => new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
 
 export const pluralize = (count, noun, plural = `${noun}s`) =>
-  `${count.toLocaleString("en")} ${count === 1 ? noun : plural}`;
+	`${count.toLocaleString("en")} ${count === 1 ? noun : plural}`;
 
 /** Turn a field name or path into a label: `token_max_ttl` becomes `Token max TTL`. */
 export function formatLabel(name) {
-  const words = name.split(/[-_/ ]+/).map((word) => (Object.hasOwn(WORDS, word) ? WORDS[word] : word));
-  return words.join(" ").replace(/^./, (letter) => letter.toUpperCase());
+	const words = name.split(/[-_/ ]+/).map((word) => (Object.hasOwn(WORDS, word) ? WORDS[word] : word));
+	return words.join(" ").replace(/^./, (letter) => letter.toUpperCase());
 }
 
 /** Format any JSON value as text. */

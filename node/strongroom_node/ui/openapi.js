@@ -9,94 +9,94 @@ const parentOf = (template) => template.slice(0, template.lastIndexOf("/"));
 
 /** Describe a field: its schema, plus `name`, `required`, and our extensions under shorter names. */
 export function describeField(name, schema, required, mountPath = "") {
-  const of = schema["x-strongroom-of"];
-  return {
-    ...schema, name, required,
-    description: schema.description?.replaceAll("`", ""),
-    isSecret: schema.format === "password" || Boolean(schema["x-strongroom-secret"]),
-    isCommon: Boolean(schema["x-strongroom-common"]),
-    isBase64: Boolean(schema["x-strongroom-base64"]),
-    isCommaSeparated: schema.type === "array" && Boolean(schema["x-strongroom-comma-separated"]),
-    of: of && (of.startsWith("/") ? of.slice(1) : mountPath + of),
-  };
+	const of = schema["x-strongroom-of"];
+	return {
+		...schema, name, required,
+		description: schema.description?.replaceAll("`", ""),
+		isSecret: schema.format === "password" || Boolean(schema["x-strongroom-secret"]),
+		isCommon: Boolean(schema["x-strongroom-common"]),
+		isBase64: Boolean(schema["x-strongroom-base64"]),
+		isCommaSeparated: schema.type === "array" && Boolean(schema["x-strongroom-comma-separated"]),
+		of: of && (of.startsWith("/") ? of.slice(1) : mountPath + of),
+	};
 }
 
 function describeEndpoint(document, mountPath, url, item) {
-  const describeParameters = (parameters = []) => parameters.map((each) =>
-    describeField(each.name, { ...each.schema, description: each.description }, each.required, mountPath));
-  const describeBody = (body) => {
-    const schema = document.components.schemas[body?.content?.["application/json"]?.schema.$ref.split("/").at(-1)];
-    return Object.entries(schema?.properties ?? {}).map(([name, each]) =>
-      describeField(name, each, schema.required?.includes(name), mountPath));
-  };
-  const isUsable = (field) => !field.deprecated && !field["x-strongroom-support"];
-  const list = item.get?.parameters.find(({ name }) => name === "list");
-  const inputs = describeBody(item.post?.requestBody);
-  const parameters = describeParameters(item.parameters).map((field) => ({ ...field, isParameter: true, default: undefined }));
-  return {
-    template: url.slice(1),
-    description: item.description.replaceAll("`", ""),
-    parameters,
-    fields: inputs.filter(isUsable),
-    queryFields: describeParameters(item.get?.parameters).filter((field) => field.name !== "list" && isUsable(field)),
-    // A response field that has the name of an input is that input's value.
-    responseFields: [...describeBody(item.get?.responses[200]), ...describeBody(item.post?.responses[200]), ...parameters, ...inputs],
-    canList: Boolean(list),
-    canRead: Boolean(item.get) && !list?.required,
-    canWrite: Boolean(item.post),
-    canDelete: Boolean(item.delete),
-    needsSudo: Boolean(item["x-vault-sudo"]),
-    needsCreate: Boolean(item["x-vault-createSupported"]),
-    isPublic: Boolean(item["x-vault-unauthenticated"]),
-    isSetting: Boolean(item["x-strongroom-setting"]),
-    hasSideEffects: Boolean(item["x-strongroom-side-effects"]),
-  };
+	const describeParameters = (parameters = []) => parameters.map((each) =>
+		describeField(each.name, { ...each.schema, description: each.description }, each.required, mountPath));
+	const describeBody = (body) => {
+		const schema = document.components.schemas[body?.content?.["application/json"]?.schema.$ref.split("/").at(-1)];
+		return Object.entries(schema?.properties ?? {}).map(([name, each]) =>
+			describeField(name, each, schema.required?.includes(name), mountPath));
+	};
+	const isUsable = (field) => !field.deprecated && !field["x-strongroom-support"];
+	const list = item.get?.parameters.find(({ name }) => name === "list");
+	const inputs = describeBody(item.post?.requestBody);
+	const parameters = describeParameters(item.parameters).map((field) => ({ ...field, isParameter: true, default: undefined }));
+	return {
+		template: url.slice(1),
+		description: item.description.replaceAll("`", ""),
+		parameters,
+		fields: inputs.filter(isUsable),
+		queryFields: describeParameters(item.get?.parameters).filter((field) => field.name !== "list" && isUsable(field)),
+		// A response field that has the name of an input is that input's value.
+		responseFields: [...describeBody(item.get?.responses[200]), ...describeBody(item.post?.responses[200]), ...parameters, ...inputs],
+		canList: Boolean(list),
+		canRead: Boolean(item.get) && !list?.required,
+		canWrite: Boolean(item.post),
+		canDelete: Boolean(item.delete),
+		needsSudo: Boolean(item["x-vault-sudo"]),
+		needsCreate: Boolean(item["x-vault-createSupported"]),
+		isPublic: Boolean(item["x-vault-unauthenticated"]),
+		isSetting: Boolean(item["x-strongroom-setting"]),
+		hasSideEffects: Boolean(item["x-strongroom-side-effects"]),
+	};
 }
 
 // The items of `keys` are `keys/{name}` or `key/{name}`.
 function findList(endpoint, endpoints) {
-  if (!isParameter(endpoint.template.split("/").at(-1))) return undefined;
-  const parent = parentOf(endpoint.template);
-  return [parent, `${parent}s`].map((template) => endpoints.find((each) => each.canList && each.template === template)).find(Boolean);
+	if (!isParameter(endpoint.template.split("/").at(-1))) return undefined;
+	const parent = parentOf(endpoint.template);
+	return [parent, `${parent}s`].map((template) => endpoints.find((each) => each.canList && each.template === template)).find(Boolean);
 }
 
 function classify(endpoint) {
-  const { canRead, canWrite, template, fields, queryFields } = endpoint;
-  if (endpoint.hasSideEffects) return "action";
-  if (endpoint.list && canRead) return "item";
-  if (endpoint.canList && (canRead || !canWrite)) return "list";
-  if (!canRead) return "action";
-  if (!canWrite) return "view";
-  const isLookup = queryFields.some(({ name }) => fields.some((field) => field.name === name));
-  return endpoint.isSetting || !(isLookup || isParameter(template.split("/").at(-1))) ? "settings" : "action";
+	const { canRead, canWrite, template, fields, queryFields } = endpoint;
+	if (endpoint.hasSideEffects) return "action";
+	if (endpoint.list && canRead) return "item";
+	if (endpoint.canList && (canRead || !canWrite)) return "list";
+	if (!canRead) return "action";
+	if (!canWrite) return "view";
+	const isLookup = queryFields.some(({ name }) => fields.some((field) => field.name === name));
+	return endpoint.isSetting || !(isLookup || isParameter(template.split("/").at(-1))) ? "settings" : "action";
 }
 
 /** Return the endpoints of the mount at `mountPath`. An item has its `list`, and a list its `item`. */
 export function describeMount(document, mountPath) {
-  const endpoints = Object.entries(document.paths).filter(([url]) => url.startsWith(`/${mountPath}`))
-    .map(([url, item]) => describeEndpoint(document, mountPath, url, item));
-  for (const endpoint of endpoints) {
-    endpoint.list = findList(endpoint, endpoints);
-    endpoint.type = classify(endpoint);
-    if (endpoint.list) endpoint.list.item ??= endpoint;
-  }
-  return endpoints;
+	const endpoints = Object.entries(document.paths).filter(([url]) => url.startsWith(`/${mountPath}`))
+		.map(([url, item]) => describeEndpoint(document, mountPath, url, item));
+	for (const endpoint of endpoints) {
+		endpoint.list = findList(endpoint, endpoints);
+		endpoint.type = classify(endpoint);
+		if (endpoint.list) endpoint.list.item ??= endpoint;
+	}
+	return endpoints;
 }
 
 /** Return `{endpoint, values}` for a path. A literal segment beats a parameter; `{name}` leaves a parameter open. */
 export function matchEndpoint(endpoints, path) {
-  const segments = path.replace(/\/$/, "").split("/");
-  const matches = endpoints.flatMap((endpoint) => {
-    const parts = endpoint.template.split("/");
-    // The name of an item may contain slashes.
-    const given = endpoint.type === "item" && segments.length > parts.length
-      ? [...segments.slice(0, parts.length - 1), segments.slice(parts.length - 1).join("/")] : segments;
-    if (parts.length !== given.length || parts.some((part, index) => !isParameter(part) && part !== given[index])) return [];
-    const values = parts.flatMap((part, index) => (isParameter(part) && !isParameter(given[index]) ? [[part.slice(1, -1), given[index]]] : []));
-    const rank = Number(given !== segments) + parts.map((part) => Number(isParameter(part))).join("");
-    return { endpoint, values: Object.fromEntries(values), rank };
-  });
-  return matches.sort((a, b) => a.rank.localeCompare(b.rank))[0];
+	const segments = path.replace(/\/$/, "").split("/");
+	const matches = endpoints.flatMap((endpoint) => {
+		const parts = endpoint.template.split("/");
+		// The name of an item may contain slashes.
+		const given = endpoint.type === "item" && segments.length > parts.length
+			? [...segments.slice(0, parts.length - 1), segments.slice(parts.length - 1).join("/")] : segments;
+		if (parts.length !== given.length || parts.some((part, index) => !isParameter(part) && part !== given[index])) return [];
+		const values = parts.flatMap((part, index) => (isParameter(part) && !isParameter(given[index]) ? [[part.slice(1, -1), given[index]]] : []));
+		const rank = Number(given !== segments) + parts.map((part) => Number(isParameter(part))).join("");
+		return { endpoint, values: Object.fromEntries(values), rank };
+	});
+	return matches.sort((a, b) => a.rank.localeCompare(b.rank))[0];
 }
 
 /** Replace the parameters of a template that have a value. */
@@ -104,36 +104,36 @@ export const fillTemplate = (template, values) => template.replace(/\{(\w+)\}/g,
 
 // AppRole repeats each field of a role as a path of its own.
 const repeatsField = ({ type, canDelete, template }, item) => (type === "view" || (type === "settings" && canDelete)) &&
-  item.responseFields.some(({ name }) => template.endsWith(`}/${name.replaceAll("_", "-")}`));
+	item.responseFields.some(({ name }) => template.endsWith(`}/${name.replaceAll("_", "-")}`));
 
 // Unauthenticated paths are those of protocols: logins, ACME, OCSP. Programs call them, not people.
 const isForPeople = (endpoint) => !endpoint.isPublic || endpoint.canList;
 
 // `sign/{name}/{algorithm}` only moves a field of `sign/{name}` into the URL.
 function isVariant(endpoint, endpoints) {
-  const base = endpoint.template.replace(/(\/\{\w+\})+$/, "");
-  return endpoint.type !== "item" && endpoints.some((other) => other.type === endpoint.type &&
-    other.template.startsWith(base) && endpoint.template.startsWith(`${other.template}/{`));
+	const base = endpoint.template.replace(/(\/\{\w+\})+$/, "");
+	return endpoint.type !== "item" && endpoints.some((other) => other.type === endpoint.type &&
+		other.template.startsWith(base) && endpoint.template.startsWith(`${other.template}/{`));
 }
 
 /** Return `{endpoint, parameter}` for each endpoint that acts on an item: those below it, and those that refer to its list. */
 export function listRelated(item, endpoints) {
-  const related = endpoints.filter((each) => each !== item && isForPeople(each) && !isVariant(each, endpoints));
-  return related.flatMap((endpoint) => {
-    if (endpoint.template.startsWith(`${item.template}/`)) {
-      return repeatsField(endpoint, item) ? [] : { endpoint, parameter: item.parameters.at(-1).name, isBelow: true };
-    }
-    const reference = endpoint.parameters.find(({ of }) => of === item.list.template);
-    return reference && endpoint.type !== "item" ? { endpoint, parameter: reference.name } : [];
-  });
+	const related = endpoints.filter((each) => each !== item && isForPeople(each) && !isVariant(each, endpoints));
+	return related.flatMap((endpoint) => {
+		if (endpoint.template.startsWith(`${item.template}/`)) {
+			return repeatsField(endpoint, item) ? [] : { endpoint, parameter: item.parameters.at(-1).name, isBelow: true };
+		}
+		const reference = endpoint.parameters.find(({ of }) => of === item.list.template);
+		return reference && endpoint.type !== "item" ? { endpoint, parameter: reference.name } : [];
+	});
 }
 
 /** Return the endpoints for a mount's overview: all but items and what is below them. */
 export function listTopLevel(endpoints) {
-  const normalize = (template) => template.replace(/\{\w+\}/g, "{}");
-  const items = endpoints.filter(({ type }) => type === "item");
-  const isAlias = (list) => !list.item && endpoints.some((other) => other.item && `${other.template}s` === list.template);
-  return endpoints.filter((endpoint) => !endpoint.list && isForPeople(endpoint) && !isVariant(endpoint, endpoints) &&
-    !(endpoint.canList && isAlias(endpoint)) &&
-    !items.some((item) => normalize(endpoint.template).startsWith(`${normalize(item.template)}/`)));
+	const normalize = (template) => template.replace(/\{\w+\}/g, "{}");
+	const items = endpoints.filter(({ type }) => type === "item");
+	const isAlias = (list) => !list.item && endpoints.some((other) => other.item && `${other.template}s` === list.template);
+	return endpoints.filter((endpoint) => !endpoint.list && isForPeople(endpoint) && !isVariant(endpoint, endpoints) &&
+		!(endpoint.canList && isAlias(endpoint)) &&
+		!items.some((item) => normalize(endpoint.template).startsWith(`${normalize(item.template)}/`)));
 }

@@ -4,38 +4,38 @@
 export const encodePath = (path) => path.split("/").map(encodeURIComponent).join("/");
 
 function decodePath(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text; // a stray percent sign, typed by hand
-  }
+	try {
+		return decodeURIComponent(text);
+	} catch {
+		return text; // a stray percent sign, typed by hand
+	}
 }
 
 /** Parse a fragment such as `#secret/db?version=2` into `{path, query}`. */
 export function parseRoute(fragment) {
-  const [, path, query] = fragment.match(/^#?\/*([^?]*)\??(.*)$/s);
-  return { path: decodePath(path), query: Object.fromEntries(new URLSearchParams(query)) };
+	const [, path, query] = fragment.match(/^#?\/*([^?]*)\??(.*)$/s);
+	return { path: decodePath(path), query: Object.fromEntries(new URLSearchParams(query)) };
 }
 
 /** Format a fragment. Empty parameters are omitted. */
 export function formatRoute(path, query = {}) {
-  const parameters = new URLSearchParams(Object.entries(query).filter(([, value]) => value != null && value !== ""));
-  return `#${encodePath(path)}${parameters.size ? `?${parameters}` : ""}`;
+	const parameters = new URLSearchParams(Object.entries(query).filter(([, value]) => value != null && value !== ""));
+	return `#${encodePath(path)}${parameters.size ? `?${parameters}` : ""}`;
 }
 
 const VAULT_ROUTES = [
-  [/^secrets(?:-engines)?\/([^/]+)\/(?:kv\/)?list(?:\/(.*))?$/, (mount, folder = "") => `${mount}/${folder}`],
-  [/^secrets(?:-engines)?\/([^/]+)\/show\/(.+)$/, (mount, name) => `${mount}/${name}`],
-  [/^secrets(?:-engines)?\/([^/]+)\/kv\/([^/]+)/, (mount, name) => `${mount}/${name}`],
-  [/^secrets(?:-engines)?\/([^/]+)/, (mount) => `${mount}/`],
-  [/^policies/, () => "sys/policies/acl/"],
-  [/^policy\/acl\/([^/]+)/, (name) => `sys/policies/acl/${name}`],
+	[/^secrets(?:-engines)?\/([^/]+)\/(?:kv\/)?list(?:\/(.*))?$/, (mount, folder = "") => `${mount}/${folder}`],
+	[/^secrets(?:-engines)?\/([^/]+)\/show\/(.+)$/, (mount, name) => `${mount}/${name}`],
+	[/^secrets(?:-engines)?\/([^/]+)\/kv\/([^/]+)/, (mount, name) => `${mount}/${name}`],
+	[/^secrets(?:-engines)?\/([^/]+)/, (mount) => `${mount}/`],
+	[/^policies/, () => "sys/policies/acl/"],
+	[/^policy\/acl\/([^/]+)/, (name) => `sys/policies/acl/${name}`],
 ];
 
 /** Translate the path of a bookmark from Vault's UI, below `/ui/vault/`, to a route's path. */
 export function translateVaultPath(path) {
-  const [pattern, build] = VAULT_ROUTES.find(([candidate]) => candidate.test(path)) ?? [];
-  return pattern ? decodePath(build(...path.match(pattern).slice(1))) : "";
+	const [pattern, build] = VAULT_ROUTES.find(([candidate]) => candidate.test(path)) ?? [];
+	return pattern ? decodePath(build(...path.match(pattern).slice(1))) : "";
 }
 
 export const currentRoute = () => parseRoute(location.hash);
@@ -45,9 +45,9 @@ export const link = (path, query) => formatRoute(path, { namespace: currentRoute
 
 /** Open a route. Opening the current route loads its data again. */
 export function navigate(path, query) {
-  const target = link(path, query);
-  if (target === (location.hash || "#")) reload();
-  else location.hash = target;
+	const target = link(path, query);
+	if (target === (location.hash || "#")) reload();
+	else location.hash = target;
 }
 
 /** Load the current page's data again. */

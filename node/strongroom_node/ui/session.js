@@ -17,84 +17,84 @@ const notify = () => sessionEvents.dispatchEvent(new Event("change"));
 const share = () => channel.postMessage({ type: "login", token: getToken(), isOwned: session.isOwned });
 
 async function lookUp(token) {
-  const { data } = await send({ method: "GET", path: "auth/token/lookup-self", token });
-  delete data.id;
-  return { token: data, expiresAt: data.expire_time ? Date.now() + data.ttl * 1000 : 0 };
+	const { data } = await send({ method: "GET", path: "auth/token/lookup-self", token });
+	delete data.id;
+	return { token: data, expiresAt: data.expire_time ? Date.now() + data.ttl * 1000 : 0 };
 }
 
 async function adopt(token, isOwned) {
-  Object.assign(session, await lookUp(token), { isOwned, notice: "" });
-  setToken(token);
-  notify();
+	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
+	setToken(token);
+	notify();
 }
 
 function clear(notice) {
-  setToken("");
-  Object.assign(session, { token: null, expiresAt: 0, notice });
-  notify();
+	setToken("");
+	Object.assign(session, { token: null, expiresAt: 0, notice });
+	notify();
 }
 
 /** Log in all tabs. `isOwned` means that the UI created the token, and therefore renews and revokes it. */
 export async function logIn(token, { isOwned }) {
-  await adopt(token, isOwned);
-  share();
+	await adopt(token, isOwned);
+	share();
 }
 
 /** Log out all tabs. */
 export async function logOut() {
-  let notice = "";
-  if (session.isOwned) {
-    await write("auth/token/revoke-self").catch((error) => (notice = `The token was not revoked: ${error.message}`));
-  }
-  channel.postMessage({ type: "logout" });
-  clear(notice);
+	let notice = "";
+	if (session.isOwned) {
+		await write("auth/token/revoke-self").catch((error) => (notice = `The token was not revoked: ${error.message}`));
+	}
+	channel.postMessage({ type: "logout" });
+	clear(notice);
 }
 
 export async function renew() {
-  const { auth } = await write("auth/token/renew-self");
-  session.expiresAt = Date.now() + auth.lease_duration * 1000;
-  channel.postMessage({ type: "renewed", expiresAt: session.expiresAt });
+	const { auth } = await write("auth/token/renew-self");
+	session.expiresAt = Date.now() + auth.lease_duration * 1000;
+	channel.postMessage({ type: "renewed", expiresAt: session.expiresAt });
 }
 
 /** Read the seal status, and switch to or from the unseal page if it changed. */
 export async function refreshSeal() {
-  const wasSealed = isSealed();
-  session.seal = await read("sys/seal-status");
-  if (wasSealed !== isSealed()) notify();
-  return session.seal;
+	const wasSealed = isSealed();
+	session.seal = await read("sys/seal-status");
+	if (wasSealed !== isSealed()) notify();
+	return session.seal;
 }
 
 // Only a user's activity extends a session, so that an abandoned tab expires.
 function checkExpiry() {
-  if (!session.expiresAt) return;
-  const remaining = (session.expiresAt - Date.now()) / 1000;
-  if (remaining <= 0) return clear("Your token has expired.");
-  if (wasActive && session.isOwned && session.token.renewable && remaining < session.token.creation_ttl / 2) {
-    renew().catch(() => {}); // retried after the next activity
-  }
-  wasActive = false;
-  redraw();
+	if (!session.expiresAt) return;
+	const remaining = (session.expiresAt - Date.now()) / 1000;
+	if (remaining <= 0) return clear("Your token has expired.");
+	if (wasActive && session.isOwned && session.token.renewable && remaining < session.token.creation_ttl / 2) {
+		renew().catch(() => {}); // retried after the next activity
+	}
+	wasActive = false;
+	redraw();
 }
 
 /** Request the token from other tabs, and watch the session. Resolves once the seal status is known. */
 export function startSession() {
-  channel.onmessage = ({ data }) => {
-    if (data.type === "hello" && session.token) share();
-    if (data.type === "login" && data.token !== getToken()) adopt(data.token, data.isOwned).catch(() => {});
-    if (data.type === "renewed" && session.token) session.expiresAt = data.expiresAt;
-    if (data.type === "logout") clear("");
-  };
-  channel.postMessage({ type: "hello" });
-  events.addEventListener("error", ({ detail: error }) => {
-    if (error.status === 503 && /sealed/.test(error.message)) refreshSeal().catch(() => {});
-    if (error.status !== 403 || !session.token) return;
-    // A revoked token and a missing capability get the same response.
-    const token = getToken();
-    lookUp(token).catch(({ status }) => {
-      if (status === 403 && token === getToken()) clear("Your token has expired or was revoked.");
-    });
-  });
-  for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
-  setInterval(checkExpiry, CHECK_INTERVAL_MS);
-  return refreshSeal().catch(() => {}); // the login reports an unreachable server
+	channel.onmessage = ({ data }) => {
+		if (data.type === "hello" && session.token) share();
+		if (data.type === "login" && data.token !== getToken()) adopt(data.token, data.isOwned).catch(() => {});
+		if (data.type === "renewed" && session.token) session.expiresAt = data.expiresAt;
+		if (data.type === "logout") clear("");
+	};
+	channel.postMessage({ type: "hello" });
+	events.addEventListener("error", ({ detail: error }) => {
+		if (error.status === 503 && /sealed/.test(error.message)) refreshSeal().catch(() => {});
+		if (error.status !== 403 || !session.token) return;
+		// A revoked token and a missing capability get the same response.
+		const token = getToken();
+		lookUp(token).catch(({ status }) => {
+			if (status === 403 && token === getToken()) clear("Your token has expired or was revoked.");
+		});
+	});
+	for (const type of ["keydown", "pointerdown"]) addEventListener(type, () => (wasActive = true));
+	setInterval(checkExpiry, CHECK_INTERVAL_MS);
+	return refreshSeal().catch(() => {}); // the login reports an unreachable server
 }

@@ -5,18 +5,18 @@ import { isEqual } from "./diff.js";
 
 /** Throw unless `read()` still returns `expected`, which is null for a record that must not exist. */
 export async function requireUnchanged(read, expected, name) {
-  const current = await read();
-  if (isEqual(current, expected)) return;
-  if (expected === null) throw new Error(`${name} already exists.`);
-  throw new Error(`${name} was ${current === null ? "deleted" : "changed"} in the meantime.`);
+	const current = await read();
+	if (isEqual(current, expected)) return;
+	if (expected === null) throw new Error(`${name} already exists.`);
+	throw new Error(`${name} was ${current === null ? "deleted" : "changed"} in the meantime.`);
 }
 
 /** Report a change, and offer to `revert` it for as long as `read()` returns what it does now. */
 export async function offerRevert({ name, read, revert, ...message }) {
-  const expected = await read();
-  async function undo() {
-    await requireUnchanged(read, expected, name);
-    await revert();
-  }
-  offerUndo({ ...message, undo });
+	const expected = await read();
+	async function undo() {
+		await requireUnchanged(read, expected, name);
+		await revert();
+	}
+	offerUndo({ ...message, undo });
 }

@@ -7,30 +7,30 @@ let current = null;
 
 /** Open a dialog whose content is `view(close)`. Resolves to the argument of `close`, or undefined if dismissed. */
 export function openDialog(title, view) {
-  closeDialog();
-  return new Promise((resolve) => {
-    current = { title, view, resolve, element: null };
-    redraw();
-  });
+	closeDialog();
+	return new Promise((resolve) => {
+		current = { title, view, resolve, element: null };
+		redraw();
+	});
 }
 
 export function closeDialog(result) {
-  const dialog = current;
-  current = null;
-  dialog?.element?.close();
-  dialog?.resolve(result);
-  redraw();
+	const dialog = current;
+	current = null;
+	dialog?.element?.close();
+	dialog?.resolve(result);
+	redraw();
 }
 
 export function DialogLayer() {
-  const dialog = current;
-  if (!dialog) return null;
-  const oncreate = (element) => (dialog.element = element).showModal();
-  const close = (result) => current === dialog && closeDialog(result);
-  return h("dialog", { key: dialog, "aria-labelledby": "dialog-title", oncreate, onclose: () => close() },
-    h("h2", { id: "dialog-title" }, dialog.title),
-    dialog.view(close),
-    Button({ kind: "quiet", icon: "close", label: "Close", onclick: () => close() }));
+	const dialog = current;
+	if (!dialog) return null;
+	const oncreate = (element) => (dialog.element = element).showModal();
+	const close = (result) => current === dialog && closeDialog(result);
+	return h("dialog", { key: dialog, "aria-labelledby": "dialog-title", oncreate, onclose: () => close() },
+		h("h2", { id: "dialog-title" }, dialog.title),
+		dialog.view(close),
+		Button({ kind: "quiet", icon: "close", label: "Close", onclick: () => close() }));
 }
 
 /**
@@ -38,24 +38,24 @@ export function DialogLayer() {
  * must type that name. `text` may be a view. Resolves to whether the action succeeded.
  */
 export async function confirmAction({ title, text, action, name, run, kind = "danger" }) {
-  const state = { typed: "", mismatch: "", error: "", isBusy: false };
-  async function submit(close) {
-    state.mismatch = name && state.typed.trim() !== name ? `This is not “${name}”.` : "";
-    if (state.isBusy || state.mismatch) return;
-    state.isBusy = true;
-    try {
-      await run();
-      close(true);
-    } catch (error) {
-      Object.assign(state, { error: error.message, isBusy: false });
-    }
-  }
-  return Boolean(await openDialog(title, (close) => h("form", { onsubmit: () => submit(close) },
-    name ? Notice("warning", text, " This cannot be undone.") : h("div", { class: "stack tight" }, text instanceof Function ? text() : text),
-    name && Field({ id: "confirm-name", label: ["Type ", h("code", null, name), " to confirm"], oncreate: focus,
-      value: state.typed, error: state.mismatch, oninput: (event) => (state.typed = event.target.value) }),
-    state.error && Notice("danger", state.error),
-    h("div", { class: "actions" },
-      Button({ kind, type: "submit", busy: state.isBusy }, action),
-      Button({ onclick: () => close() }, "Cancel")))));
+	const state = { typed: "", mismatch: "", error: "", isBusy: false };
+	async function submit(close) {
+		state.mismatch = name && state.typed.trim() !== name ? `This is not “${name}”.` : "";
+		if (state.isBusy || state.mismatch) return;
+		state.isBusy = true;
+		try {
+			await run();
+			close(true);
+		} catch (error) {
+			Object.assign(state, { error: error.message, isBusy: false });
+		}
+	}
+	return Boolean(await openDialog(title, (close) => h("form", { onsubmit: () => submit(close) },
+		name ? Notice("warning", text, " This cannot be undone.") : h("div", { class: "stack tight" }, text instanceof Function ? text() : text),
+		name && Field({ id: "confirm-name", label: ["Type ", h("code", null, name), " to confirm"], oncreate: focus,
+			value: state.typed, error: state.mismatch, oninput: (event) => (state.typed = event.target.value) }),
+		state.error && Notice("danger", state.error),
+		h("div", { class: "actions" },
+			Button({ kind, type: "submit", busy: state.isBusy }, action),
+			Button({ onclick: () => close() }, "Cancel")))));
 }

@@ -16,66 +16,66 @@ const SCAN_NAMES = 5000; // per request while a filter needs all names
  * view of an empty list, and `columns(info)` returns further columns, given the list's `key_info`.
  */
 export async function openNameList({ path, signal, target, icon, empty, columns = () => [] }) {
-  const state = { names: new Set(), info: {}, last: "", isComplete: false, filter: "", shown: PAGE_NAMES, error: "" };
-  async function loadPage(limit) {
-    const { keys, key_info: info } = await list(path, { after: state.last, limit }, signal);
-    const count = state.names.size;
-    for (const name of keys) state.names.add(name);
-    // A path without pagination returns all names every time.
-    state.isComplete = keys.length !== limit || state.names.size === count;
-    Object.assign(state, { last: keys.at(-1), info: { ...state.info, ...info } });
-  }
-  // Typing never waits for this: the filter applies to the names that have arrived.
-  async function loadMissing() {
-    if (state.isLoading) return;
-    Object.assign(state, { isLoading: true, error: "" });
-    try {
-      while (!state.isComplete && (state.filter || state.names.size < state.shown)) {
-        await loadPage(state.filter ? SCAN_NAMES : PAGE_NAMES);
-        redraw();
-      }
-    } catch (error) {
-      state.error = error.message;
-    }
-    state.isLoading = false;
-  }
-  const update = (changes) => Object.assign(state, changes) && loadMissing();
-  await loadPage(PAGE_NAMES);
-  const NameCell = (name) => h(target(name) ? "a" : "span", { class: "entry mono", href: target(name) && link(target(name)) },
-    Icon(name.endsWith("/") ? "folder" : icon), name);
-  return () => (state.names.size ? NameList(state, update, [{ title: "Name", cell: NameCell }, ...columns(state.info)]) : empty());
+	const state = { names: new Set(), info: {}, last: "", isComplete: false, filter: "", shown: PAGE_NAMES, error: "" };
+	async function loadPage(limit) {
+		const { keys, key_info: info } = await list(path, { after: state.last, limit }, signal);
+		const count = state.names.size;
+		for (const name of keys) state.names.add(name);
+		// A path without pagination returns all names every time.
+		state.isComplete = keys.length !== limit || state.names.size === count;
+		Object.assign(state, { last: keys.at(-1), info: { ...state.info, ...info } });
+	}
+	// Typing never waits for this: the filter applies to the names that have arrived.
+	async function loadMissing() {
+		if (state.isLoading) return;
+		Object.assign(state, { isLoading: true, error: "" });
+		try {
+			while (!state.isComplete && (state.filter || state.names.size < state.shown)) {
+				await loadPage(state.filter ? SCAN_NAMES : PAGE_NAMES);
+				redraw();
+			}
+		} catch (error) {
+			state.error = error.message;
+		}
+		state.isLoading = false;
+	}
+	const update = (changes) => Object.assign(state, changes) && loadMissing();
+	await loadPage(PAGE_NAMES);
+	const NameCell = (name) => h(target(name) ? "a" : "span", { class: "entry mono", href: target(name) && link(target(name)) },
+		Icon(name.endsWith("/") ? "folder" : icon), name);
+	return () => (state.names.size ? NameList(state, update, [{ title: "Name", cell: NameCell }, ...columns(state.info)]) : empty());
 }
 
 function NameList(state, update, columns) {
-  const filter = state.filter.toLowerCase();
-  const matches = [...state.names].filter((name) => name.toLowerCase().includes(filter));
-  const rows = matches.slice(0, state.shown);
-  const hasMore = matches.length > rows.length || (!state.isComplete && !filter);
-  const count = filter ? pluralize(matches.length, "match", "matches") : pluralize(matches.length, "name");
-  return h("div", { class: "stack tight" },
-    h("div", { class: "title" },
-      h("input", { class: "filter", type: "search", "aria-label": "Filter", placeholder: "Filter", value: state.filter,
-        oninput: (event) => update({ filter: event.target.value, shown: PAGE_NAMES }) }),
-      h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`)),
-    state.error && Notice("danger", state.error),
-    rows.length > 0 && Table({ label: "Names", columns, rows, key: (name) => name }),
-    !rows.length && state.isComplete && Empty({ icon: "search", title: "No matches", text: "No name in this list contains the filter." }),
-    hasMore && h("div", null,
-      Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more")));
+	const filter = state.filter.toLowerCase();
+	const matches = [...state.names].filter((name) => name.toLowerCase().includes(filter));
+	const rows = matches.slice(0, state.shown);
+	const hasMore = matches.length > rows.length || (!state.isComplete && !filter);
+	const count = filter ? pluralize(matches.length, "match", "matches") : pluralize(matches.length, "name");
+	return h("div", { class: "stack tight" },
+		h("div", { class: "title" },
+			h("input", { class: "filter", type: "search", "aria-label": "Filter", placeholder: "Filter", value: state.filter,
+				oninput: (event) => update({ filter: event.target.value, shown: PAGE_NAMES }) }),
+			h("p", { class: "muted" }, state.isComplete ? count : `${count} so far`)),
+		state.error && Notice("danger", state.error),
+		rows.length > 0 && Table({ label: "Names", columns, rows, key: (name) => name }),
+		!rows.length && state.isComplete && Empty({ icon: "search", title: "No matches", text: "No name in this list contains the filter." }),
+		hasMore && h("div", null,
+			Button({ busy: state.isLoading, onclick: () => update({ shown: state.shown + PAGE_NAMES }) }, "Show more")));
 }
 
 /** Return the paths below `prefix` that the token's policies name, as `{path, isPrefix}`. */
 export async function loadGrantedPaths(prefix) {
-  const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
-  return ["exact_paths", "glob_paths"].flatMap((kind) => Object.entries(acl?.[kind] ?? {})
-    .filter(([path, rule]) => path.startsWith(prefix) && !rule.capabilities.includes("deny"))
-    .map(([path]) => ({ path, isPrefix: kind === "glob_paths" })));
+	const acl = await read("sys/internal/ui/resultant-acl").catch(() => null); // the links are only a convenience
+	return ["exact_paths", "glob_paths"].flatMap((kind) => Object.entries(acl?.[kind] ?? {})
+		.filter(([path, rule]) => path.startsWith(prefix) && !rule.capabilities.includes("deny"))
+		.map(([path]) => ({ path, isPrefix: kind === "glob_paths" })));
 }
 
 /** Draw links to paths that the token can use although it may not list their parents. */
 export const GrantedPaths = (paths) => paths.length > 0 && Table({
-  label: "Paths in your policies",
-  rows: [...new Set(paths)].sort(),
-  columns: [{ title: "Paths in your policies", cell: (path) =>
-    h("a", { class: "entry mono", href: link(path) }, Icon(path.endsWith("/") ? "folder" : "file"), path) }],
+	label: "Paths in your policies",
+	rows: [...new Set(paths)].sort(),
+	columns: [{ title: "Paths in your policies", cell: (path) =>
+		h("a", { class: "entry mono", href: link(path) }, Icon(path.endsWith("/") ? "folder" : "file"), path) }],
 });

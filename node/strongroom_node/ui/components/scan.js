@@ -9,26 +9,26 @@ import { Failure, Placeholder } from "./page.js";
  * `next` is empty. `started` resolves after the first step, and `view(Results, Nothing)` draws the current state.
  */
 export function startScan({ step, signal, pageSize = 100 }) {
-  const scan = { items: [], next: "", isBusy: false, error: null };
-  async function advance(target) {
-    Object.assign(scan, { isBusy: true, error: null });
-    try {
-      const { items, next } = await step(scan.next);
-      Object.assign(scan, { items: scan.items.concat(items), next });
-    } catch (error) {
-      scan.error = error;
-    }
-    scan.isBusy = Boolean(scan.next) && !scan.error && !signal.aborted && scan.items.length < target;
-    if (scan.isBusy) advance(target);
-    if (!signal.aborted) redraw();
-  }
-  scan.started = advance(pageSize);
-  scan.view = (Results, Nothing) => {
-    if (!scan.items.length) return scan.error ? Failure(scan.error) : scan.isBusy ? Placeholder() : Nothing();
-    const onclick = () => advance(scan.items.length + pageSize);
-    return h("div", { class: "stack tight" }, Results(scan.items),
-      scan.error && Notice("danger", `These results are incomplete: ${scan.error.message}`),
-      scan.next && h("div", null, Button({ busy: scan.isBusy, onclick }, scan.isBusy ? "Loading…" : "Load more")));
-  };
-  return scan;
+	const scan = { items: [], next: "", isBusy: false, error: null };
+	async function advance(target) {
+		Object.assign(scan, { isBusy: true, error: null });
+		try {
+			const { items, next } = await step(scan.next);
+			Object.assign(scan, { items: scan.items.concat(items), next });
+		} catch (error) {
+			scan.error = error;
+		}
+		scan.isBusy = Boolean(scan.next) && !scan.error && !signal.aborted && scan.items.length < target;
+		if (scan.isBusy) advance(target);
+		if (!signal.aborted) redraw();
+	}
+	scan.started = advance(pageSize);
+	scan.view = (Results, Nothing) => {
+		if (!scan.items.length) return scan.error ? Failure(scan.error) : scan.isBusy ? Placeholder() : Nothing();
+		const onclick = () => advance(scan.items.length + pageSize);
+		return h("div", { class: "stack tight" }, Results(scan.items),
+			scan.error && Notice("danger", `These results are incomplete: ${scan.error.message}`),
+			scan.next && h("div", null, Button({ busy: scan.isBusy, onclick }, scan.isBusy ? "Loading…" : "Load more")));
+	};
+	return scan;
 }

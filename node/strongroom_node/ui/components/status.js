@@ -8,17 +8,17 @@ const MESSAGE_MS = 4000;
 let current = null;
 
 function show(message) {
-  current = message;
-  redraw();
+	current = message;
+	redraw();
 }
 
 const findOffer = () => (current?.undo ? current : current?.pending);
 
 /** Show a short message; a success disappears by itself. It ends the offer to undo, unless that is passed as `pending`. */
 export function announce(text, tone = "ok", pending = null) {
-  const message = { text, tone, pending };
-  show(message);
-  if (tone === "ok") setTimeout(() => current === message && show(pending), MESSAGE_MS);
+	const message = { text, tone, pending };
+	show(message);
+	if (tone === "ok") setTimeout(() => current === message && show(pending), MESSAGE_MS);
 }
 
 /**
@@ -31,48 +31,48 @@ export const clearStatus = () => show(null);
 
 /** Undo the last change, if there is one. */
 export async function undoLast() {
-  const offer = findOffer();
-  if (!offer) return;
-  show({ text: "Undoing…", tone: "info" });
-  try {
-    await offer.undo();
-    announce("Undone.");
-    await offer.then();
-  } catch (error) {
-    announce(`Not undone: ${error.message}`, "danger");
-  }
+	const offer = findOffer();
+	if (!offer) return;
+	show({ text: "Undoing…", tone: "info" });
+	try {
+		await offer.undo();
+		announce("Undone.");
+		await offer.then();
+	} catch (error) {
+		announce(`Not undone: ${error.message}`, "danger");
+	}
 }
 
 /** Wrap an event handler so that its failure is shown instead of thrown. */
 export const reportErrors = (handler) => async (event) => {
-  try {
-    await handler(event);
-  } catch (error) {
-    announce(error.message, "danger");
-  }
+	try {
+		await handler(event);
+	} catch (error) {
+		announce(error.message, "danger");
+	}
 };
 
 /** Copy text to the clipboard. `what` names it in the confirmation. */
 export async function copyText(text, what) {
-  // The Clipboard API needs HTTPS or localhost; the copy event also works over plain HTTP.
-  const fill = (event) => {
-    event.clipboardData.setData("text/plain", text);
-    event.preventDefault();
-  };
-  document.addEventListener("copy", fill);
-  let isCopied = document.execCommand("copy");
-  document.removeEventListener("copy", fill);
-  isCopied ||= await navigator.clipboard?.writeText(text).then(() => true, () => false);
-  if (isCopied) announce(`Copied ${what}.`, "ok", findOffer());
-  else announce("The browser does not allow copying. Select the text instead.", "warning", findOffer());
-  return isCopied;
+	// The Clipboard API needs HTTPS or localhost; the copy event also works over plain HTTP.
+	const fill = (event) => {
+		event.clipboardData.setData("text/plain", text);
+		event.preventDefault();
+	};
+	document.addEventListener("copy", fill);
+	let isCopied = document.execCommand("copy");
+	document.removeEventListener("copy", fill);
+	isCopied ||= await navigator.clipboard?.writeText(text).then(() => true, () => false);
+	if (isCopied) announce(`Copied ${what}.`, "ok", findOffer());
+	else announce("The browser does not allow copying. Select the text instead.", "warning", findOffer());
+	return isCopied;
 }
 
 export function StatusRegion() {
-  return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
-    Icon(current.tone),
-    h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
-    current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": "Control+Z Meta+Z" },
-      "Undo", h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
-    Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) })));
+	return h("div", { class: "status", role: "status" }, current && h("div", { class: `toast ${current.tone}` },
+		Icon(current.tone),
+		h("div", null, current.text, current.effect && h("p", { class: "help" }, current.effect)),
+		current.undo && Button({ icon: "undo", onclick: undoLast, "aria-keyshortcuts": "Control+Z Meta+Z" },
+			"Undo", h("kbd", { "aria-hidden": true }, navigator.platform.startsWith("Mac") ? "⌘Z" : "Ctrl Z")),
+		Button({ kind: "quiet", icon: "close", label: "Dismiss", onclick: () => show(current.pending) })));
 }

@@ -9,48 +9,48 @@ const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {
-  const state = { choice: "token", advertised: {}, values: {}, mfa: null, error: "", isBusy: false };
-  document.title = "Log in · Strongroom";
-  send({ method: "GET", path: "sys/internal/ui/mounts", token: "" }).then((body) => {
-    state.advertised = body?.data.auth ?? {};
-    redraw();
-  }, () => {}); // every method can still be chosen by its type
-  return () => Standalone(state.mfa ? "Verify your identity" : "Log in",
-    purpose && h("p", { class: "muted" }, purpose),
-    session.notice && Notice("info", session.notice),
-    h("form", { onsubmit: () => submit(state) },
-      state.mfa ? MFAFields(state) : MethodFields(state),
-      Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
-      state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
-      state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back")));
+	const state = { choice: "token", advertised: {}, values: {}, mfa: null, error: "", isBusy: false };
+	document.title = "Log in · Strongroom";
+	send({ method: "GET", path: "sys/internal/ui/mounts", token: "" }).then((body) => {
+		state.advertised = body?.data.auth ?? {};
+		redraw();
+	}, () => {}); // every method can still be chosen by its type
+	return () => Standalone(state.mfa ? "Verify your identity" : "Log in",
+		purpose && h("p", { class: "muted" }, purpose),
+		session.notice && Notice("info", session.notice),
+		h("form", { onsubmit: () => submit(state) },
+			state.mfa ? MFAFields(state) : MethodFields(state),
+			Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
+			state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
+			state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back")));
 }
 
 const normalizeType = (type) => (type === "jwt" ? "oidc" : type);
 const findType = ({ choice, advertised }) => normalizeType(advertised[choice]?.type ?? choice);
 
 function Input(state, id, label, props) {
-  const oninput = (event) => (state.values[id] = event.target.value);
-  return Field({ id, label, required: true, value: state.values[id] ?? "", oninput, ...props });
+	const oninput = (event) => (state.values[id] = event.target.value);
+	return Field({ id, label, required: true, value: state.values[id] ?? "", oninput, ...props });
 }
 
 function MethodFields(state) {
-  const { choice, advertised, error } = state;
-  const type = findType(state);
-  const mounts = Object.entries(advertised)
-    .filter(([, mount]) => mount.type !== "token" && normalizeType(mount.type) in METHODS)
-    .map(([path, mount]) => [path, mount.description ? `${mount.description} (${path})` : path]);
-  const onchange = (event) => Object.assign(state, { choice: event.target.value, values: {}, error: "" });
-  return [
-    Field({ id: "method", label: "Method", tag: "select", value: choice, onchange },
-      Options([...Object.entries(METHODS), ...mounts])),
-    type === "token" && Input(state, "token", "Token", { type: "password", error, oncreate: focusUnlessChoosing }),
-    type === "oidc" && Input(state, "role", "Role", { required: false, error, placeholder: "The default role" }),
-    type !== "token" && type !== "oidc" && [
-      Input(state, "username", "Username", { autocomplete: "username" }),
-      Input(state, "password", "Password", { type: "password", autocomplete: "current-password", error }),
-    ],
-    type !== "token" && !advertised[choice] && Input(state, "mount", "Mount path", { required: false, placeholder: type }),
-  ];
+	const { choice, advertised, error } = state;
+	const type = findType(state);
+	const mounts = Object.entries(advertised)
+		.filter(([, mount]) => mount.type !== "token" && normalizeType(mount.type) in METHODS)
+		.map(([path, mount]) => [path, mount.description ? `${mount.description} (${path})` : path]);
+	const onchange = (event) => Object.assign(state, { choice: event.target.value, values: {}, error: "" });
+	return [
+		Field({ id: "method", label: "Method", tag: "select", value: choice, onchange },
+			Options([...Object.entries(METHODS), ...mounts])),
+		type === "token" && Input(state, "token", "Token", { type: "password", error, oncreate: focusUnlessChoosing }),
+		type === "oidc" && Input(state, "role", "Role", { required: false, error, placeholder: "The default role" }),
+		type !== "token" && type !== "oidc" && [
+			Input(state, "username", "Username", { autocomplete: "username" }),
+			Input(state, "password", "Password", { type: "password", autocomplete: "current-password", error }),
+		],
+		type !== "token" && !advertised[choice] && Input(state, "mount", "Mount path", { required: false, placeholder: type }),
+	];
 }
 
 // Arrow keys change a focused `select`, so moving the focus then would make the next options unreachable.
@@ -58,59 +58,59 @@ const focusUnlessChoosing = (input) => document.activeElement.id !== "method" &&
 
 // Any one method satisfies a constraint, and every constraint must be satisfied.
 function listMFAChoices({ mfa, values }) {
-  return Object.entries(mfa.mfa_constraints).map(([name, { any }]) => {
-    return { name, any, method: any.find(({ id }) => id === values[`mfa-${name}`]) ?? any[0] };
-  });
+	return Object.entries(mfa.mfa_constraints).map(([name, { any }]) => {
+		return { name, any, method: any.find(({ id }) => id === values[`mfa-${name}`]) ?? any[0] };
+	});
 }
 
 function MFAFields(state) {
-  const describe = (method) => method.name || method.type.toUpperCase();
-  const choices = listMFAChoices(state);
-  const methods = [...new Set(choices.map(({ method }) => method.id))].map(
-    (id) => choices.find(({ method }) => method.id === id).method);
-  return [
-    choices.filter(({ any }) => any.length > 1).map(({ name, any, method }) =>
-      Field({ id: `mfa-${name}`, label: `Method for ${name}`, tag: "select", value: method.id,
-        onchange: (event) => (state.values[`mfa-${name}`] = event.target.value) },
-      Options(any.map((each) => [each.id, describe(each)])))),
-    methods.map((method, index) => method.uses_passcode
-      ? Input(state, method.id, `Passcode (${describe(method)})`,
-        { autocomplete: "one-time-code", inputmode: "numeric", oncreate: index ? null : focus })
-      : Notice("info", `Choose Verify, then approve the ${describe(method)} notification on your device.`)),
-    state.error && Notice("danger", state.error),
-  ];
+	const describe = (method) => method.name || method.type.toUpperCase();
+	const choices = listMFAChoices(state);
+	const methods = [...new Set(choices.map(({ method }) => method.id))].map(
+		(id) => choices.find(({ method }) => method.id === id).method);
+	return [
+		choices.filter(({ any }) => any.length > 1).map(({ name, any, method }) =>
+			Field({ id: `mfa-${name}`, label: `Method for ${name}`, tag: "select", value: method.id,
+				onchange: (event) => (state.values[`mfa-${name}`] = event.target.value) },
+			Options(any.map((each) => [each.id, describe(each)])))),
+		methods.map((method, index) => method.uses_passcode
+			? Input(state, method.id, `Passcode (${describe(method)})`,
+				{ autocomplete: "one-time-code", inputmode: "numeric", oncreate: index ? null : focus })
+			: Notice("info", `Choose Verify, then approve the ${describe(method)} notification on your device.`)),
+		state.error && Notice("danger", state.error),
+	];
 }
 
 async function authenticate(state) {
-  const { values, choice, mfa } = state;
-  const post = async (path, body) => (await send({ method: "POST", path, body, token: "" })).auth;
-  if (mfa) {
-    const passcodes = listMFAChoices(state).map(({ method: { id } }) => [id, values[id] ? [values[id].trim()] : []]);
-    return post("sys/mfa/validate", { mfa_request_id: mfa.mfa_request_id, mfa_payload: Object.fromEntries(passcodes) });
-  }
-  const mount = (values.mount?.trim() || choice).replace(/^\/?(auth\/)?|\/$/g, "");
-  if (findType(state) !== "oidc") {
-    return post(`auth/${mount}/login/${values.username.trim()}`, { password: values.password });
-  }
-  // Browsers allow a popup only directly after a click, before anything is awaited.
-  const popup = open("", "_blank", "popup,width=520,height=680");
-  const { signal } = (state.popup = new AbortController());
-  return (await import("./oidc.js")).logInWithOIDC(popup, mount, values.role?.trim(), signal);
+	const { values, choice, mfa } = state;
+	const post = async (path, body) => (await send({ method: "POST", path, body, token: "" })).auth;
+	if (mfa) {
+		const passcodes = listMFAChoices(state).map(({ method: { id } }) => [id, values[id] ? [values[id].trim()] : []]);
+		return post("sys/mfa/validate", { mfa_request_id: mfa.mfa_request_id, mfa_payload: Object.fromEntries(passcodes) });
+	}
+	const mount = (values.mount?.trim() || choice).replace(/^\/?(auth\/)?|\/$/g, "");
+	if (findType(state) !== "oidc") {
+		return post(`auth/${mount}/login/${values.username.trim()}`, { password: values.password });
+	}
+	// Browsers allow a popup only directly after a click, before anything is awaited.
+	const popup = open("", "_blank", "popup,width=520,height=680");
+	const { signal } = (state.popup = new AbortController());
+	return (await import("./oidc.js")).logInWithOIDC(popup, mount, values.role?.trim(), signal);
 }
 
 async function submit(state) {
-  if (state.isBusy) return;
-  Object.assign(state, { isBusy: true, error: "" });
-  const isToken = findType(state) === "token";
-  try {
-    if (isToken && /[^ -~]/.test(state.values.token.trim())) throw new Error("A token has only ASCII characters.");
-    const auth = isToken ? { client_token: state.values.token.trim() } : await authenticate(state);
-    if (auth.mfa_requirement) Object.assign(state, { mfa: auth.mfa_requirement, values: {} });
-    else await logIn(auth.client_token, { isOwned: !isToken });
-  } catch (error) {
-    const isRejected = isToken && error.status === 403;
-    state.error = isRejected ? "This token is invalid or expired, or may not look itself up." : error.message;
-  } finally {
-    Object.assign(state, { isBusy: false, popup: null });
-  }
+	if (state.isBusy) return;
+	Object.assign(state, { isBusy: true, error: "" });
+	const isToken = findType(state) === "token";
+	try {
+		if (isToken && /[^ -~]/.test(state.values.token.trim())) throw new Error("A token has only ASCII characters.");
+		const auth = isToken ? { client_token: state.values.token.trim() } : await authenticate(state);
+		if (auth.mfa_requirement) Object.assign(state, { mfa: auth.mfa_requirement, values: {} });
+		else await logIn(auth.client_token, { isOwned: !isToken });
+	} catch (error) {
+		const isRejected = isToken && error.status === 403;
+		state.error = isRejected ? "This token is invalid or expired, or may not look itself up." : error.message;
+	} finally {
+		Object.assign(state, { isBusy: false, popup: null });
+	}
 }

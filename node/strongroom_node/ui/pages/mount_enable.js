@@ -10,79 +10,79 @@ import { h } from "../render.js";
 import { link, navigate } from "../router.js";
 
 const ENGINES = {
-  "kv-v2": ["Key/value", "Static secrets, with versions and undo."],
-  pki: ["PKI", "A CA that issues X.509 certificates."],
-  transit: ["Transit", "Encrypt and sign data with keys that stay here."],
-  database: ["Database", "Short-lived database users, and rotated passwords."],
-  ssh: ["SSH", "Signed SSH keys and one-time passwords."],
-  aws: ["AWS", "Short-lived IAM and STS credentials."],
-  totp: ["TOTP", "Generate and validate one-time codes."],
-  rabbitmq: ["RabbitMQ", "Short-lived RabbitMQ users."],
-  consul: ["Consul", "Short-lived Consul tokens."],
-  "kv-v1": ["Key/value, version 1", "Static secrets without versions."],
+	"kv-v2": ["Key/value", "Static secrets, with versions and undo."],
+	pki: ["PKI", "A CA that issues X.509 certificates."],
+	transit: ["Transit", "Encrypt and sign data with keys that stay here."],
+	database: ["Database", "Short-lived database users, and rotated passwords."],
+	ssh: ["SSH", "Signed SSH keys and one-time passwords."],
+	aws: ["AWS", "Short-lived IAM and STS credentials."],
+	totp: ["TOTP", "Generate and validate one-time codes."],
+	rabbitmq: ["RabbitMQ", "Short-lived RabbitMQ users."],
+	consul: ["Consul", "Short-lived Consul tokens."],
+	"kv-v1": ["Key/value, version 1", "Static secrets without versions."],
 };
 const METHODS = {
-  userpass: ["Username and password", "Users that are stored here."],
-  oidc: ["OIDC", "Single sign-on in the browser."],
-  ldap: ["LDAP", "Users and groups of a directory."],
-  approle: ["AppRole", "Applications with a role ID and a secret ID."],
-  kubernetes: ["Kubernetes", "Pods with a service account token."],
-  jwt: ["JWT", "CI jobs and workloads with a signed token."],
-  cert: ["TLS certificate", "Clients with a certificate."],
-  aws: ["AWS", "IAM principals and EC2 instances."],
-  github: ["GitHub", "Members of an organization."],
-  okta: ["Okta", "Users of an Okta organization."],
-  radius: ["RADIUS", "Users of a RADIUS server."],
+	userpass: ["Username and password", "Users that are stored here."],
+	oidc: ["OIDC", "Single sign-on in the browser."],
+	ldap: ["LDAP", "Users and groups of a directory."],
+	approle: ["AppRole", "Applications with a role ID and a secret ID."],
+	kubernetes: ["Kubernetes", "Pods with a service account token."],
+	jwt: ["JWT", "CI jobs and workloads with a signed token."],
+	cert: ["TLS certificate", "Clients with a certificate."],
+	aws: ["AWS", "IAM principals and EC2 instances."],
+	github: ["GitHub", "Members of an organization."],
+	okta: ["Okta", "Users of an Okta organization."],
+	radius: ["RADIUS", "Users of a RADIUS server."],
 };
 const CATALOG = "sys/plugins/catalog";
 
 async function listTypes(isAuth) {
-  const types = { ...(isAuth ? METHODS : ENGINES) };
-  const plugins = (await loadCapabilities([CATALOG]))(CATALOG, "read") ? await read(CATALOG).catch(() => null) : null;
-  for (const name of plugins?.[isAuth ? "auth" : "secret"] ?? []) {
-    if (!["kv", "generic", "cubbyhole", "identity", "token"].includes(name)) types[name] ??= [name, "An installed plugin."];
-  }
-  return types;
+	const types = { ...(isAuth ? METHODS : ENGINES) };
+	const plugins = (await loadCapabilities([CATALOG]))(CATALOG, "read") ? await read(CATALOG).catch(() => null) : null;
+	for (const name of plugins?.[isAuth ? "auth" : "secret"] ?? []) {
+		if (!["kv", "generic", "cubbyhole", "identity", "token"].includes(name)) types[name] ??= [name, "An installed plugin."];
+	}
+	return types;
 }
 
 export default async function openEnable(page) {
-  const isAuth = page.path === "sys/auth";
-  const types = await listTypes(isAuth);
-  const { type } = page.query;
-  if (Object.hasOwn(types, type)) return openForm(page, isAuth, type, types[type]);
-  return () => Page({ title: isAuth ? "Enable an auth method" : "Enable a secrets engine" },
-    h("ul", { class: "cards" }, Object.entries(types).map(([name, [title, description]]) =>
-      h("li", null, h("a", { class: "card", href: link(page.path, { type: name }) },
-        h("span", { class: "tile" }, Icon(findIcon(name.split("-")[0], isAuth))),
-        h("div", null, h("strong", null, title), h("p", { class: "help" }, description)))))));
+	const isAuth = page.path === "sys/auth";
+	const types = await listTypes(isAuth);
+	const { type } = page.query;
+	if (Object.hasOwn(types, type)) return openForm(page, isAuth, type, types[type]);
+	return () => Page({ title: isAuth ? "Enable an auth method" : "Enable a secrets engine" },
+		h("ul", { class: "cards" }, Object.entries(types).map(([name, [title, description]]) =>
+			h("li", null, h("a", { class: "card", href: link(page.path, { type: name }) },
+				h("span", { class: "tile" }, Icon(findIcon(name.split("-")[0], isAuth))),
+				h("div", null, h("strong", null, title), h("p", { class: "help" }, description)))))));
 }
 
 function openForm(page, isAuth, type, [title, summary]) {
-  const values = { path: type.split("-")[0] };
-  const fields = [
-    { name: "path", type: "string", required: true, isParameter: true, description: "The first part of every path in the mount." },
-    { name: "description", type: "string" },
-    { name: "default_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's default." },
-    { name: "max_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's maximum." },
-    isAuth && { name: "listed", type: "boolean", label: "Offer on the login page" },
-  ].filter(Boolean);
-  function buildRequest(changes) {
-    const { path: typed, description, listed, ...ttls } = { ...values, ...changes };
-    const path = typed.trim().replace(/^\/|\/$/g, "");
-    const config = { ...ttls, ...(listed && { listing_visibility: "unauth" }) };
-    const flags = Object.entries({ path, description, ...config }).filter(([, value]) => value)
-      .map(([name, value]) => `-${name.replaceAll("_", "-")}=${value}`);
-    return { label: "Enable", method: "POST", path: `${page.path}/${path}`, body: { type, description, config }, sudo: isAuth,
-      cli: [isAuth ? "auth" : "secrets", "enable", ...flags, type], mountPath: `${isAuth ? "auth/" : ""}${path}/` };
-  }
-  async function submit(changes) {
-    const request = buildRequest(changes);
-    const { warnings } = await send(request);
-    await refreshMounts();
-    announce([`Enabled ${request.mountPath}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
-    navigate(request.mountPath);
-  }
-  const form = createForm({ fields, values, submit });
-  return () => Page({ title: `Enable ${title}`, summary, requests: () => [buildRequest(form.readChanges())] },
-    form.view({ text: "Enable" }, Button({ href: link(page.path) }, "Back")));
+	const values = { path: type.split("-")[0] };
+	const fields = [
+		{ name: "path", type: "string", required: true, isParameter: true, description: "The first part of every path in the mount." },
+		{ name: "description", type: "string" },
+		{ name: "default_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's default." },
+		{ name: "max_lease_ttl", type: "integer", format: "seconds", description: "Empty means the server's maximum." },
+		isAuth && { name: "listed", type: "boolean", label: "Offer on the login page" },
+	].filter(Boolean);
+	function buildRequest(changes) {
+		const { path: typed, description, listed, ...ttls } = { ...values, ...changes };
+		const path = typed.trim().replace(/^\/|\/$/g, "");
+		const config = { ...ttls, ...(listed && { listing_visibility: "unauth" }) };
+		const flags = Object.entries({ path, description, ...config }).filter(([, value]) => value)
+			.map(([name, value]) => `-${name.replaceAll("_", "-")}=${value}`);
+		return { label: "Enable", method: "POST", path: `${page.path}/${path}`, body: { type, description, config }, sudo: isAuth,
+			cli: [isAuth ? "auth" : "secrets", "enable", ...flags, type], mountPath: `${isAuth ? "auth/" : ""}${path}/` };
+	}
+	async function submit(changes) {
+		const request = buildRequest(changes);
+		const { warnings } = await send(request);
+		await refreshMounts();
+		announce([`Enabled ${request.mountPath}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
+		navigate(request.mountPath);
+	}
+	const form = createForm({ fields, values, submit });
+	return () => Page({ title: `Enable ${title}`, summary, requests: () => [buildRequest(form.readChanges())] },
+		form.view({ text: "Enable" }, Button({ href: link(page.path) }, "Back")));
 }

@@ -16,65 +16,65 @@ import { link } from "../router.js";
 export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
-  { id: "home", path: "", load: () => import("./home.js") },
-  {
-    id: "enable", path: "sys/mounts", matches: (path) => path === "sys/auth", load: () => import("./mount_enable.js"),
-    examples: ["sys/auth", "sys/mounts?type=pki"],
-  },
-  {
-    id: "mount-settings", matches: (path) => /^sys\/(mounts|auth)\/.+\/tune$/.test(path), load: () => import("./mount_settings.js"),
-    examples: ["sys/mounts/secret/tune"],
-  },
-  {
-    id: "policies", path: "sys/policies/acl/", matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
-    menu: { group: "Access", title: "Policies", icon: "shield" }, needs: ["sys/policies/acl/", "list"],
-    load: () => import("./policies.js"), examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
-  },
-  {
-    id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
-    needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
-  },
-  { id: "search", path: "sys/search", endpoint: "sys/search", load: () => import("./search.js"), examples: ["sys/search?text=db"] },
-  {
-    id: "denied", path: "sys/explain", endpoint: "sys/explain", menu: { group: "Access", title: "Explain access", icon: "help" },
-    load: () => import("./denied.js"), examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
-  },
-  {
-    id: "cluster", path: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
-    load: () => import("./cluster/index.js"), widget: () => import("./cluster/monitor.js"),
-  },
-  {
-    id: "backups", path: "sys/storage/raft/snapshot-auto/", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
-    needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"], load: () => import("./backups.js"),
-  },
-  {
-    id: "leases", path: "sys/leases/owners/", matches: (path) => `${path}/`.startsWith("sys/leases/owners/"), endpoint: "sys/leases/owners/{owner}",
-    menu: { group: "Operations", title: "Leases", icon: "clock" }, needs: ["sys/leases/owners/", "list", "sudo"],
-    load: () => import("./leases.js"), examples: ["sys/leases/owners/unknown"],
-  },
-  {
-    id: "certificates", path: "sys/certificates", when: () => catalog.searchablePKI.length > 0,
-    menu: { group: "Operations", title: "Certificates", icon: "certificate" }, load: () => import("./certificates.js"),
-  },
-  {
-    id: "audit", path: "sys/audit-find", endpoint: "sys/audit-find", menu: { group: "Operations", title: "Audit log", icon: "eye" },
-    needs: ["sys/audit-find", "update", "sudo"], secretTab: { title: "Audit", query: (path) => ({ path }) },
-    load: () => import("./audit.js"), examples: ["sys/audit-find?path=secret/team/db"],
-  },
-  // Pages with a path of their own go above this line.
-  {
-    id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),
-    menu: { group: "Operations", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
-  },
-  {
-    id: "kv", matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type), load: () => import("./kv/index.js"),
-    examples: ["secret/", "secret/team/db", "secret/team/db?view=edit", "secret/team/db?view=history",
-      "secret/team/db?view=metadata", "secret/team/?view=edit", "cubbyhole/"],
-  },
-  {
-    id: "generic", matches: (_, mount) => mount && mount.type !== "system", load: () => import("./generic/index.js"),
-    examples: ["pki/", "pki/roles/", "pki/issue/web", "transit/keys/orders", "auth/userpass/users/alice?view=edit"],
-  },
+	{ id: "home", path: "", load: () => import("./home.js") },
+	{
+		id: "enable", path: "sys/mounts", matches: (path) => path === "sys/auth", load: () => import("./mount_enable.js"),
+		examples: ["sys/auth", "sys/mounts?type=pki"],
+	},
+	{
+		id: "mount-settings", matches: (path) => /^sys\/(mounts|auth)\/.+\/tune$/.test(path), load: () => import("./mount_settings.js"),
+		examples: ["sys/mounts/secret/tune"],
+	},
+	{
+		id: "policies", path: "sys/policies/acl/", matches: (path) => `${path}/`.startsWith("sys/policies/acl/"),
+		menu: { group: "Access", title: "Policies", icon: "shield" }, needs: ["sys/policies/acl/", "list"],
+		load: () => import("./policies.js"), examples: ["sys/policies/acl/team", "sys/policies/acl/team?view=edit"],
+	},
+	{
+		id: "identity", path: "identity/", menu: { group: "Access", title: "Identity", icon: "user" },
+		needs: ["identity/entity/name/", "list"], load: () => import("./generic/index.js"),
+	},
+	{ id: "search", path: "sys/search", endpoint: "sys/search", load: () => import("./search.js"), examples: ["sys/search?text=db"] },
+	{
+		id: "denied", path: "sys/explain", endpoint: "sys/explain", menu: { group: "Access", title: "Explain access", icon: "help" },
+		load: () => import("./denied.js"), examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
+	},
+	{
+		id: "cluster", path: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
+		load: () => import("./cluster/index.js"), widget: () => import("./cluster/monitor.js"),
+	},
+	{
+		id: "backups", path: "sys/storage/raft/snapshot-auto/", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
+		needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"], load: () => import("./backups.js"),
+	},
+	{
+		id: "leases", path: "sys/leases/owners/", matches: (path) => `${path}/`.startsWith("sys/leases/owners/"), endpoint: "sys/leases/owners/{owner}",
+		menu: { group: "Operations", title: "Leases", icon: "clock" }, needs: ["sys/leases/owners/", "list", "sudo"],
+		load: () => import("./leases.js"), examples: ["sys/leases/owners/unknown"],
+	},
+	{
+		id: "certificates", path: "sys/certificates", when: () => catalog.searchablePKI.length > 0,
+		menu: { group: "Operations", title: "Certificates", icon: "certificate" }, load: () => import("./certificates.js"),
+	},
+	{
+		id: "audit", path: "sys/audit-find", endpoint: "sys/audit-find", menu: { group: "Operations", title: "Audit log", icon: "eye" },
+		needs: ["sys/audit-find", "update", "sudo"], secretTab: { title: "Audit", query: (path) => ({ path }) },
+		load: () => import("./audit.js"), examples: ["sys/audit-find?path=secret/team/db"],
+	},
+	// Pages with a path of their own go above this line.
+	{
+		id: "tools", path: "sys/", matches: (path) => SYSTEM_TOOLS.test(path), when: () => Boolean(findMount("sys/")),
+		menu: { group: "Operations", title: "Tools", icon: "settings" }, load: () => import("./generic/index.js"),
+	},
+	{
+		id: "kv", matches: (_, mount) => ["kv", "generic", "cubbyhole"].includes(mount?.type), load: () => import("./kv/index.js"),
+		examples: ["secret/", "secret/team/db", "secret/team/db?view=edit", "secret/team/db?view=history",
+			"secret/team/db?view=metadata", "secret/team/?view=edit", "cubbyhole/"],
+	},
+	{
+		id: "generic", matches: (_, mount) => mount && mount.type !== "system", load: () => import("./generic/index.js"),
+		examples: ["pki/", "pki/roles/", "pki/issue/web", "transit/keys/orders", "auth/userpass/users/alice?view=edit"],
+	},
 ];
 
 const exists = (page) => (!page.endpoint || hasEndpoint(page.endpoint)) && (page.when?.() ?? true);
@@ -87,9 +87,9 @@ export const listPermitted = () => PAGES.filter((page) => exists(page) && (!page
 
 /** Return the tabs that other pages add to a secret. */
 export const listSecretTabs = (path) => listPermitted().filter((page) => page.secretTab)
-  .map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
+	.map((page) => ({ text: page.secretTab.title, href: link(page.path, page.secretTab.query(path)) }));
 
 export function findPage(path) {
-  const mount = findMount(path);
-  return PAGES.find((page) => (page.path === path || page.matches?.(path, mount)) && exists(page));
+	const mount = findMount(path);
+	return PAGES.find((page) => (page.path === path || page.matches?.(path, mount)) && exists(page));
 }

@@ -11,66 +11,66 @@ const POLL_INTERVAL_MS = 1000;
 const RESTARTED = "The progress was reset, or one of the shares was wrong. All shares must be entered again.";
 
 export default function openUnseal(page) {
-  const state = { share: "", error: "", message: null, isBusy: false, isOffline: false, refreshing: Promise.resolve() };
-  document.title = "Unseal · Strongroom";
-  page.every(POLL_INTERVAL_MS, () => refresh(state));
-  return () => Standalone(session.seal.initialized ? "Unseal this node" : "This node is not initialized",
-    h("p", { class: "muted" }, h("code", null, location.host)),
-    state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
-    Content(state, session.seal));
+	const state = { share: "", error: "", message: null, isBusy: false, isOffline: false, refreshing: Promise.resolve() };
+	document.title = "Unseal · Strongroom";
+	page.every(POLL_INTERVAL_MS, () => refresh(state));
+	return () => Standalone(session.seal.initialized ? "Unseal this node" : "This node is not initialized",
+		h("p", { class: "muted" }, h("code", null, location.host)),
+		state.isOffline && Notice("danger", "The node is unreachable. Retrying…"),
+		Content(state, session.seal));
 }
 
 // Requests run one after another, because a late response would look like a reset.
 function refresh(state) {
-  return (state.refreshing = state.refreshing.then(async () => {
-    const before = session.seal;
-    const seal = await refreshSeal().catch(() => null);
-    state.isOffline = !seal;
-    if (seal?.sealed === false) session.notice = "This node is now unsealed.";
-    else if (seal && before.progress && seal.nonce !== before.nonce) state.message = ["warning", RESTARTED];
-  }));
+	return (state.refreshing = state.refreshing.then(async () => {
+		const before = session.seal;
+		const seal = await refreshSeal().catch(() => null);
+		state.isOffline = !seal;
+		if (seal?.sealed === false) session.notice = "This node is now unsealed.";
+		else if (seal && before.progress && seal.nonce !== before.nonce) state.message = ["warning", RESTARTED];
+	}));
 }
 
 async function submit(state) {
-  if (state.isBusy) return;
-  Object.assign(state, { isBusy: true, error: "", message: null });
-  let seal;
-  try {
-    seal = await write("sys/unseal", { key: state.share.trim(), migrate: session.seal.migration });
-    state.share = "";
-  } catch (error) {
-    state.error = error.message;
-  }
-  await refresh(state);
-  if (seal?.duplicate_share) state.message = ["warning", "This share was already entered, and counts only once."];
-  else if (seal?.progress) state.message = ["ok", "Share received. Shares are verified together, after the last one."];
-  else if (seal?.sealed) state.message = ["info", "The node is joining its cluster, and unseals once it has the data."];
-  state.isBusy = false;
+	if (state.isBusy) return;
+	Object.assign(state, { isBusy: true, error: "", message: null });
+	let seal;
+	try {
+		seal = await write("sys/unseal", { key: state.share.trim(), migrate: session.seal.migration });
+		state.share = "";
+	} catch (error) {
+		state.error = error.message;
+	}
+	await refresh(state);
+	if (seal?.duplicate_share) state.message = ["warning", "This share was already entered, and counts only once."];
+	else if (seal?.progress) state.message = ["ok", "Share received. Shares are verified together, after the last one."];
+	else if (seal?.sealed) state.message = ["info", "The node is joining its cluster, and unseals once it has the data."];
+	state.isBusy = false;
 }
 
 function Content(state, seal) {
-  if (seal.removed_from_cluster) {
-    return Notice("danger", "This node was removed from its cluster. It can rejoin only with an empty storage directory.");
-  }
-  if (!seal.initialized) {
-    return [h("p", null, "To start a new cluster, run:"), CodeBlock("strongroom operator init", "command"),
-      Notice("warning", "Do not initialize a node that should join an existing cluster. Its log says why it has not joined yet.")];
-  }
-  const outage = seal.seal_unavailable;
-  if (outage && !seal.migration) {
-    return Notice("warning", `Auto-unseal failed: ${outage.reason}\nNext attempt in ${outage.retry_seconds} s.`);
-  }
-  return [
-    seal.migration && Notice("warning", "Unsealing migrates this cluster to the newly configured seal."),
-    h("div", { class: "stack tight", role: "status" },
-      h("div", { class: "steps" }, Array.from({ length: seal.t }, (_, index) => h("i", { class: index < seal.progress && "done" }))),
-      h("p", null, h("strong", null, `${seal.progress} of ${pluralize(seal.t, "share")}`), " entered"),
-      state.message && Notice(...state.message)),
-    h("form", { onsubmit: () => submit(state) },
-      Field({ id: "share", label: seal.recovery_seal ? "Recovery key share" : "Unseal key share", type: "password", required: true,
-        value: state.share, error: state.error, oncreate: focus, oninput: (event) => (state.share = event.target.value),
-        help: "Each node counts its own shares, so do not use a load balancer's address." }),
-      Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Submit share")),
-    CodeBlock(`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`, "command"),
-  ];
+	if (seal.removed_from_cluster) {
+		return Notice("danger", "This node was removed from its cluster. It can rejoin only with an empty storage directory.");
+	}
+	if (!seal.initialized) {
+		return [h("p", null, "To start a new cluster, run:"), CodeBlock("strongroom operator init", "command"),
+			Notice("warning", "Do not initialize a node that should join an existing cluster. Its log says why it has not joined yet.")];
+	}
+	const outage = seal.seal_unavailable;
+	if (outage && !seal.migration) {
+		return Notice("warning", `Auto-unseal failed: ${outage.reason}\nNext attempt in ${outage.retry_seconds} s.`);
+	}
+	return [
+		seal.migration && Notice("warning", "Unsealing migrates this cluster to the newly configured seal."),
+		h("div", { class: "stack tight", role: "status" },
+			h("div", { class: "steps" }, Array.from({ length: seal.t }, (_, index) => h("i", { class: index < seal.progress && "done" }))),
+			h("p", null, h("strong", null, `${seal.progress} of ${pluralize(seal.t, "share")}`), " entered"),
+			state.message && Notice(...state.message)),
+		h("form", { onsubmit: () => submit(state) },
+			Field({ id: "share", label: seal.recovery_seal ? "Recovery key share" : "Unseal key share", type: "password", required: true,
+				value: state.share, error: state.error, oncreate: focus, oninput: (event) => (state.share = event.target.value),
+				help: "Each node counts its own shares, so do not use a load balancer's address." }),
+			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Submit share")),
+		CodeBlock(`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`, "command"),
+	];
 }

@@ -9,40 +9,40 @@ const SPARK = { width: 64, height: 14, entriesMin: 10 }; // a lag of a few entri
 const SYMBOLS = { ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
 
 export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
-  if (entries == null) return "unknown";
-  return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
+	if (entries == null) return "unknown";
+	return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
 }
 
 function Sparkline(id, history) {
-  const samples = history.map(({ time, nodes }) => [time, nodes.find((node) => node.id === id)?.lag_entries ?? 0]);
-  const top = Math.max(SPARK.entriesMin, ...samples.map(([, lag]) => lag));
-  const points = samples.map(([time, lag]) =>
-    `${SPARK.width * (0.5 - (history.at(-1).time - time) / HISTORY_MS)},${(-SPARK.height * lag) / top}`);
-  return h("g", { transform: "translate(0 78)" },
-    h("path", { class: "axis", d: `M${-SPARK.width / 2} 0h${SPARK.width}` }), h("polyline", { points: [points[0], ...points].join(" ") }));
+	const samples = history.map(({ time, nodes }) => [time, nodes.find((node) => node.id === id)?.lag_entries ?? 0]);
+	const top = Math.max(SPARK.entriesMin, ...samples.map(([, lag]) => lag));
+	const points = samples.map(([time, lag]) =>
+		`${SPARK.width * (0.5 - (history.at(-1).time - time) / HISTORY_MS)},${(-SPARK.height * lag) / top}`);
+	return h("g", { transform: "translate(0 78)" },
+		h("path", { class: "axis", d: `M${-SPARK.width / 2} 0h${SPARK.width}` }), h("polyline", { points: [points[0], ...points].join(" ") }));
 }
 
 export function Diagram({ nodes, history, isStale }) {
-  const standbys = nodes.filter((node) => !node.active_node);
-  const isRing = standbys.length > 2;
-  const width = innerWidth < 960 ? 326 : 640;
-  const radius = { x: width / 2 - 50, y: isRing ? 150 : 0 };
-  function locate(node) {
-    const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + isRing) / standbys.length);
-    return node.active_node ? [0, 0] : [radius.x * Math.cos(angle), radius.y * Math.sin(angle)];
-  }
-  const classify = (node) => `${isStale ? "" : node.tone} ${node.status === "Unreachable" || isStale ? "dashed" : ""}`;
-  const Edge = (node, [x, y]) => h("g", { key: node.id, class: classify(node) },
-    h("path", { class: "edge", d: `M0 0L${x} ${y}` }),
-    !isStale && h("text", { x: x / 2, y: y / 2 - 8 },
-      node.status === "Unreachable" ? "offline" : width < 640 ? formatLag(node).replace(/.*, /, "") : formatLag(node)));
-  const Node = (node, [x, y]) => h("g", { key: node.id, style: { transform: `translate(${x}px, ${y}px)` },
-    class: `node ${classify(node)} ${node.active_node && !isStale ? "leader" : ""}` },
-  h("circle", { r: node.active_node ? 26 : 20 }), !isStale && h("path", { d: SYMBOLS[node.tone] }),
-  h("text", { y: 44, class: "name" }, node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id),
-  h("text", { y: 60 }, isStale ? "" : node.role), !node.active_node && Sparkline(node.id, history));
-  const height = 2 * radius.y + 130;
-  return h("svg", { class: "diagram", width, height, viewBox: `${-width / 2} ${-radius.y - 40} ${width} ${height}`,
-    role: "img", "aria-label": "The nodes and their lag, which the table below also lists" },
-  h("g", null, standbys.map((node) => Edge(node, locate(node)))), h("g", null, nodes.map((node) => Node(node, locate(node)))));
+	const standbys = nodes.filter((node) => !node.active_node);
+	const isRing = standbys.length > 2;
+	const width = innerWidth < 960 ? 326 : 640;
+	const radius = { x: width / 2 - 50, y: isRing ? 150 : 0 };
+	function locate(node) {
+		const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + isRing) / standbys.length);
+		return node.active_node ? [0, 0] : [radius.x * Math.cos(angle), radius.y * Math.sin(angle)];
+	}
+	const classify = (node) => `${isStale ? "" : node.tone} ${node.status === "Unreachable" || isStale ? "dashed" : ""}`;
+	const Edge = (node, [x, y]) => h("g", { key: node.id, class: classify(node) },
+		h("path", { class: "edge", d: `M0 0L${x} ${y}` }),
+		!isStale && h("text", { x: x / 2, y: y / 2 - 8 },
+			node.status === "Unreachable" ? "offline" : width < 640 ? formatLag(node).replace(/.*, /, "") : formatLag(node)));
+	const Node = (node, [x, y]) => h("g", { key: node.id, style: { transform: `translate(${x}px, ${y}px)` },
+		class: `node ${classify(node)} ${node.active_node && !isStale ? "leader" : ""}` },
+	h("circle", { r: node.active_node ? 26 : 20 }), !isStale && h("path", { d: SYMBOLS[node.tone] }),
+	h("text", { y: 44, class: "name" }, node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id),
+	h("text", { y: 60 }, isStale ? "" : node.role), !node.active_node && Sparkline(node.id, history));
+	const height = 2 * radius.y + 130;
+	return h("svg", { class: "diagram", width, height, viewBox: `${-width / 2} ${-radius.y - 40} ${width} ${height}`,
+		role: "img", "aria-label": "The nodes and their lag, which the table below also lists" },
+	h("g", null, standbys.map((node) => Edge(node, locate(node)))), h("g", null, nodes.map((node) => Node(node, locate(node)))));
 }

@@ -7,38 +7,38 @@ const ECHO_AGE_MS_MAX = 10_000; // the server discards a node's disk status afte
 const LAG_SECONDS_MAX = 3; // above the 2 s between two measurements
 
 function assessNode(node, server, now) {
-  // A current disk status proves a recent echo, even if the browser's clock is wrong.
-  const isSilent = server ? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
-    : !node.disk_status && !(now - new Date(node.last_echo ?? 0) < ECHO_AGE_MS_MAX);
-  if (isSilent && !node.active_node) return ["danger", "Unreachable"];
-  if (node.disk_status === "full") return ["danger", "Disk full"];
-  if (node.lag_seconds > LAG_SECONDS_MAX || server?.healthy === false) return ["warning", "Lagging"];
-  return node.disk_status === "low" ? ["warning", "Disk low"] : ["ok", "Healthy"];
+	// A current disk status proves a recent echo, even if the browser's clock is wrong.
+	const isSilent = server ? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
+		: !node.disk_status && !(now - new Date(node.last_echo ?? 0) < ECHO_AGE_MS_MAX);
+	if (isSilent && !node.active_node) return ["danger", "Unreachable"];
+	if (node.disk_status === "full") return ["danger", "Disk full"];
+	if (node.lag_seconds > LAG_SECONDS_MAX || server?.healthy === false) return ["warning", "Lagging"];
+	return node.disk_status === "low" ? ["warning", "Disk low"] : ["ok", "Healthy"];
 }
 
 // With PostgreSQL any one node can serve. Raft needs a majority of the voters, which only autopilot names.
 function countTolerance(nodes, autopilot, isRaft) {
-  const available = nodes.filter((node) => node.tone !== "danger");
-  if (!isRaft) return available.length - 1;
-  if (!autopilot) return null;
-  const voters = available.filter((node) => autopilot.voters.includes(node.id)).length;
-  return Math.min(autopilot.failure_tolerance, voters - Math.floor(autopilot.voters.length / 2) - 1);
+	const available = nodes.filter((node) => node.tone !== "danger");
+	if (!isRaft) return available.length - 1;
+	if (!autopilot) return null;
+	const voters = available.filter((node) => autopilot.voters.includes(node.id)).length;
+	return Math.min(autopilot.failure_tolerance, voters - Math.floor(autopilot.voters.length / 2) - 1);
 }
 
 /** Return `{nodes, tone, title, detail}`. Each node gains an `id`, a `role`, a `tone` and a `status`. */
 export function assessCluster({ members, autopilot, isRaft, now }) {
-  const nodes = members.map((node) => {
-    const id = node.node_id ?? node.api_address;
-    const server = autopilot?.servers[id];
-    const [tone, status] = assessNode(node, server, now);
-    const role = node.active_node ? "Leader" : !server ? "Standby" : server.status === "non-voter" ? "Non-voter" : "Voter";
-    return { ...node, id, role, tone, status };
-  });
-  const tolerance = countTolerance(nodes, autopilot, isRaft);
-  const healthy = nodes.filter((node) => node.tone === "ok").length;
-  const total = pluralize(nodes.length, "node");
-  const margin = tolerance === null ? null : tolerance > 0 ? `${tolerance} of ${total} can fail` : "no node can fail without an outage";
-  const count = `${healthy} of ${total} healthy`;
-  if (healthy === nodes.length) return { nodes, tone: "ok", title: "Healthy", detail: margin ?? count };
-  return { nodes, tone: "warning", title: "Degraded", detail: margin ? `${count}, ${margin}` : count };
+	const nodes = members.map((node) => {
+		const id = node.node_id ?? node.api_address;
+		const server = autopilot?.servers[id];
+		const [tone, status] = assessNode(node, server, now);
+		const role = node.active_node ? "Leader" : !server ? "Standby" : server.status === "non-voter" ? "Non-voter" : "Voter";
+		return { ...node, id, role, tone, status };
+	});
+	const tolerance = countTolerance(nodes, autopilot, isRaft);
+	const healthy = nodes.filter((node) => node.tone === "ok").length;
+	const total = pluralize(nodes.length, "node");
+	const margin = tolerance === null ? null : tolerance > 0 ? `${tolerance} of ${total} can fail` : "no node can fail without an outage";
+	const count = `${healthy} of ${total} healthy`;
+	if (healthy === nodes.length) return { nodes, tone: "ok", title: "Healthy", detail: margin ?? count };
+	return { nodes, tone: "warning", title: "Degraded", detail: margin ? `${count}, ${margin}` : count };
 }

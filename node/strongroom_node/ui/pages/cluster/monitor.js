@@ -21,35 +21,35 @@ let access = null; // the capabilities of the token that they were loaded for
 export const isClustered = async () => ["raft", "postgresql"].includes((session.seal ?? await refreshSeal()).storage_type);
 
 async function load(signal) {
-  // Every node serves sys/leader by itself, also during an election.
-  if (!(await read("sys/leader", {}, signal)).leader_address) return null;
-  const isRaft = session.seal.storage_type === "raft";
-  if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
-  const [{ nodes }, autopilot] = await Promise.all([
-    read("sys/ha-status", {}, signal), isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null]);
-  return assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() });
+	// Every node serves sys/leader by itself, also during an election.
+	if (!(await read("sys/leader", {}, signal)).leader_address) return null;
+	const isRaft = session.seal.storage_type === "raft";
+	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
+	const [{ nodes }, autopilot] = await Promise.all([
+		read("sys/ha-status", {}, signal), isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal) : null]);
+	return assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() });
 }
 
 /** Update `cluster`. Callers share a poll that is in flight. */
 export const poll = () => (polling ??= update().finally(() => (polling = null)));
 
 async function update() {
-  const now = (cluster.polledAt = Date.now());
-  let error = null;
-  const health = await load(AbortSignal.timeout(TIMEOUT_MS)).catch((failure) => void (error = failure));
-  const [title, detail] = error?.status === 0 ? ["No connection", "the node that serves this page is unreachable"]
-    : error?.status < 500 ? ["Unknown", error.message]
-    : error ? ["No response", "the leader is not responding"] : ["No leader", "requests wait or fail until one is elected"];
-  Object.assign(cluster, health ?? { tone: "danger", title, detail }, { error, isStale: !health });
-  if (!health) return;
-  cluster.history = [...cluster.history.filter(({ time }) => time > now - HISTORY_MS), { time: now, nodes: health.nodes }];
+	const now = (cluster.polledAt = Date.now());
+	let error = null;
+	const health = await load(AbortSignal.timeout(TIMEOUT_MS)).catch((failure) => void (error = failure));
+	const [title, detail] = error?.status === 0 ? ["No connection", "the node that serves this page is unreachable"]
+		: error?.status < 500 ? ["Unknown", error.message]
+		: error ? ["No response", "the leader is not responding"] : ["No leader", "requests wait or fail until one is elected"];
+	Object.assign(cluster, health ?? { tone: "danger", title, detail }, { error, isStale: !health });
+	if (!health) return;
+	cluster.history = [...cluster.history.filter(({ time }) => time > now - HISTORY_MS), { time: now, nodes: health.nodes }];
 }
 
 /** Return the view of the top bar's health indicator. */
 export default async function openWidget(page) {
-  if (!(await isClustered().catch(() => false))) return () => null;
-  poll().then(redraw);
-  page.every(TIMEOUT_MS, () => Date.now() - cluster.polledAt >= (cluster.isStale ? TIMEOUT_MS : IDLE_INTERVAL_MS) && poll());
-  return () => cluster.title && h("a", { class: `badge health ${cluster.tone}`, href: link("sys/ha-status"), title: cluster.detail },
-    Icon(cluster.tone), h("span", { class: "wide" }, cluster.title));
+	if (!(await isClustered().catch(() => false))) return () => null;
+	poll().then(redraw);
+	page.every(TIMEOUT_MS, () => Date.now() - cluster.polledAt >= (cluster.isStale ? TIMEOUT_MS : IDLE_INTERVAL_MS) && poll());
+	return () => cluster.title && h("a", { class: `badge health ${cluster.tone}`, href: link("sys/ha-status"), title: cluster.detail },
+		Icon(cluster.tone), h("span", { class: "wide" }, cluster.title));
 }

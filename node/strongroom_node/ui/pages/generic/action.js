@@ -18,56 +18,56 @@ const IRREVERSIBLE = /\b(revoke|destroy|trim|tidy(?!-)|merge|batch-delete|rotate
 
 // A read and a write with different fields are two operations, such as generating and validating a TOTP code.
 function listMethods({ canRead, canWrite, fields, queryFields }) {
-  if (!canRead) return [canWrite ? "POST" : "DELETE"];
-  if (!canWrite) return ["GET"];
-  return queryFields.some((query) => fields.some(({ name }) => name === query.name)) ? ["POST"] : ["GET", "POST"];
+	if (!canRead) return [canWrite ? "POST" : "DELETE"];
+	if (!canWrite) return ["GET"];
+	return queryFields.some((query) => fields.some(({ name }) => name === query.name)) ? ["POST"] : ["GET", "POST"];
 }
 
 export async function openAction(page) {
-  const { endpoint, values, mount, path } = page;
-  const open = endpoint.parameters.filter(({ name }) => !values[name]);
-  const header = { title: formatTitle(endpoint, mount.path), summary: endpoint.description, crumbs: buildCrumbs(page) };
-  if (endpoint.type === "list") {
-    const form = createForm({ fields: open, submit: (changes) => navigate(`${fillTemplate(path.replace(/\/$/, ""), changes)}/`) });
-    return () => Page(header, form.view({ text: "List" }));
-  }
-  const can = await loadCapabilities([path]);
-  const methods = listMethods(endpoint);
-  const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, OPERATIONS[method]));
-  if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
-  const state = { response: null, count: 0 };
-  const operations = allowed.map((method) => createOperation(page, method, open, state));
-  const requests = () => operations.map((operation) => operation.describe());
-  return () => Page({ ...header, requests },
-    operations.map((operation, index) => operation.view(index)),
-    state.response && h("div", { key: state.count, oncreate: (element) => element.scrollIntoView({ block: "nearest" }) },
-      Section({ title: "Result" }, Result(state.response, endpoint.responseFields))));
+	const { endpoint, values, mount, path } = page;
+	const open = endpoint.parameters.filter(({ name }) => !values[name]);
+	const header = { title: formatTitle(endpoint, mount.path), summary: endpoint.description, crumbs: buildCrumbs(page) };
+	if (endpoint.type === "list") {
+		const form = createForm({ fields: open, submit: (changes) => navigate(`${fillTemplate(path.replace(/\/$/, ""), changes)}/`) });
+		return () => Page(header, form.view({ text: "List" }));
+	}
+	const can = await loadCapabilities([path]);
+	const methods = listMethods(endpoint);
+	const allowed = methods.filter((method) => open.length || isAllowed(can, endpoint, path, OPERATIONS[method]));
+	if (!allowed.length) return () => Page(header, Failure({ status: 403, request: { method: methods[0], path } }));
+	const state = { response: null, count: 0 };
+	const operations = allowed.map((method) => createOperation(page, method, open, state));
+	const requests = () => operations.map((operation) => operation.describe());
+	return () => Page({ ...header, requests },
+		operations.map((operation, index) => operation.view(index)),
+		state.response && h("div", { key: state.count, oncreate: (element) => element.scrollIntoView({ block: "nearest" }) },
+			Section({ title: "Result" }, Result(state.response, endpoint.responseFields))));
 }
 
 function createOperation({ endpoint, values, mount }, method, open, state) {
-  const inputs = { GET: endpoint.queryFields, POST: endpoint.fields, DELETE: [] }[method];
-  const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
-  const text = { GET: endpoint.hasSideEffects ? "Generate" : "Read", POST: "Submit", DELETE: "Delete" }[method];
-  function buildRequest(changes) {
-    const fields = Object.fromEntries(Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)));
-    return { label: text, method, path: fillTemplate(endpoint.template, { ...changes, ...values }), sudo: endpoint.needsSudo,
-      secrets: listSecrets(inputs).filter((name) => name in fields), [method === "POST" ? "body" : "query"]: fields };
-  }
-  async function submit(changes) {
-    const request = buildRequest(changes);
-    const title = `${formatTitle(endpoint, mount.path)}?`;
-    const confirmation = { title, text: `${endpoint.description} (${request.path})`, action: "Continue", name: request.path.split("/").at(-1), run() {} };
-    if (isIrreversible && !(await confirmAction(confirmation))) return;
-    state.response = null;
-    const response = await send(request);
-    if (!response) throw new Error(`Nothing exists at ${request.path}.`);
-    maskAll();
-    Object.assign(state, { response, count: state.count + 1 });
-    announce("Done.");
-  }
-  const form = createForm({ fields: [...open, ...inputs], submit, id: method.toLowerCase() });
-  return {
-    describe: () => buildRequest(form.readChanges()),
-    view: (index) => form.view({ text, kind: isIrreversible ? "danger" : index ? "" : "primary" }),
-  };
+	const inputs = { GET: endpoint.queryFields, POST: endpoint.fields, DELETE: [] }[method];
+	const isIrreversible = method === "DELETE" || IRREVERSIBLE.test(endpoint.template.slice(mount.path.length));
+	const text = { GET: endpoint.hasSideEffects ? "Generate" : "Read", POST: "Submit", DELETE: "Delete" }[method];
+	function buildRequest(changes) {
+		const fields = Object.fromEntries(Object.entries(changes).filter(([key]) => !open.some(({ name }) => name === key)));
+		return { label: text, method, path: fillTemplate(endpoint.template, { ...changes, ...values }), sudo: endpoint.needsSudo,
+			secrets: listSecrets(inputs).filter((name) => name in fields), [method === "POST" ? "body" : "query"]: fields };
+	}
+	async function submit(changes) {
+		const request = buildRequest(changes);
+		const title = `${formatTitle(endpoint, mount.path)}?`;
+		const confirmation = { title, text: `${endpoint.description} (${request.path})`, action: "Continue", name: request.path.split("/").at(-1), run() {} };
+		if (isIrreversible && !(await confirmAction(confirmation))) return;
+		state.response = null;
+		const response = await send(request);
+		if (!response) throw new Error(`Nothing exists at ${request.path}.`);
+		maskAll();
+		Object.assign(state, { response, count: state.count + 1 });
+		announce("Done.");
+	}
+	const form = createForm({ fields: [...open, ...inputs], submit, id: method.toLowerCase() });
+	return {
+		describe: () => buildRequest(form.readChanges()),
+		view: (index) => form.view({ text, kind: isIrreversible ? "danger" : index ? "" : "primary" }),
+	};
 }

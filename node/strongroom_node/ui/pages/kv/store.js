@@ -7,118 +7,118 @@ import { offerRevert, requireUnchanged } from "../../undo.js";
 
 /** Describe the secret or folder at a CLI path: its `name` in the mount, and its API paths. */
 export function locate(mount, path) {
-  const name = path.slice(mount.path.length);
-  const isVersioned = mount.options?.version === "2";
-  const sections = ["data", "metadata", "delete", "undelete", "destroy"];
-  const paths = sections.map((section) => [section, isVersioned ? `${mount.path}${section}/${name}` : path]);
-  return { mount, path, name, isVersioned, folder: path.replace(/[^/]*$/, ""), api: Object.fromEntries(paths) };
+	const name = path.slice(mount.path.length);
+	const isVersioned = mount.options?.version === "2";
+	const sections = ["data", "metadata", "delete", "undelete", "destroy"];
+	const paths = sections.map((section) => [section, isVersioned ? `${mount.path}${section}/${name}` : path]);
+	return { mount, path, name, isVersioned, folder: path.replace(/[^/]*$/, ""), api: Object.fromEntries(paths) };
 }
 
 /** Return which operations the token may perform on a secret. */
 export async function loadPermissions({ api, isVersioned }) {
-  const can = await loadCapabilities(Object.values(api));
-  const versioned = (path, capability) => isVersioned && can(path, capability);
-  return {
-    read: can(api.data, "read"), create: can(api.data, "create"), update: can(api.data, "update"), delete: can(api.data, "delete"),
-    readMetadata: versioned(api.metadata, "read"), updateMetadata: versioned(api.metadata, "update"),
-    deleteMetadata: versioned(api.metadata, "delete"), deleteVersion: versioned(api.delete, "update"),
-    undelete: versioned(api.undelete, "update"), destroy: versioned(api.destroy, "update"),
-  };
+	const can = await loadCapabilities(Object.values(api));
+	const versioned = (path, capability) => isVersioned && can(path, capability);
+	return {
+		read: can(api.data, "read"), create: can(api.data, "create"), update: can(api.data, "update"), delete: can(api.data, "delete"),
+		readMetadata: versioned(api.metadata, "read"), updateMetadata: versioned(api.metadata, "update"),
+		deleteMetadata: versioned(api.metadata, "delete"), deleteVersion: versioned(api.delete, "update"),
+		undelete: versioned(api.undelete, "update"), destroy: versioned(api.destroy, "update"),
+	};
 }
 
 /** Return `{data, metadata}` of a version, or null. `data` is null if the version is deleted or destroyed. */
 export async function readSecret(secret, version) {
-  if (secret.isVersioned) return read(secret.api.data, { version });
-  const data = await read(secret.api.data);
-  return data && { data };
+	if (secret.isVersioned) return read(secret.api.data, { version });
+	const data = await read(secret.api.data);
+	return data && { data };
 }
 
 /** Return `live`, `deleted` or `destroyed`. A deletion time in the future comes from `delete_version_after`. */
 export function describeState({ destroyed, deletion_time: time }) {
-  return destroyed ? "destroyed" : time && new Date(time) <= Date.now() ? "deleted" : "live";
+	return destroyed ? "destroyed" : time && new Date(time) <= Date.now() ? "deleted" : "live";
 }
 
 const buildCommand = (secret, verb, ...flags) => secret.mount.type === "cubbyhole" ? undefined
-  : ["kv", verb, ...flags.filter(Boolean), secret.path];
+	: ["kv", verb, ...flags.filter(Boolean), secret.path];
 
 export const buildList = (folder) => ({ label: "List", method: "LIST", path: folder.api.metadata, cli: buildCommand(folder, "list") });
 
 export const buildRead = (secret, version) => ({ label: "Read", method: "GET", path: secret.api.data, query: { version },
-  cli: buildCommand(secret, "get", version && `-version=${version}`) });
+	cli: buildCommand(secret, "get", version && `-version=${version}`) });
 
 export const buildDelete = (secret) => ({ label: "Delete", method: "DELETE", path: secret.api.data, cli: buildCommand(secret, "delete") });
 
 /** Build a write. `cas` is the version that it replaces: 0 for a new secret, undefined if the token cannot know. */
 export function buildWrite(secret, data, cas) {
-  const isChecked = secret.isVersioned && cas !== undefined;
-  return {
-    label: "Write", method: "POST", path: secret.api.data, data, secrets: Object.keys(data),
-    body: secret.isVersioned ? { data, ...(isChecked && { options: { cas } }) } : data,
-    cli: buildCommand(secret, "put", isChecked && `-cas=${cas}`), capabilities: cas === 0 ? ["create"] : ["update"],
-  };
+	const isChecked = secret.isVersioned && cas !== undefined;
+	return {
+		label: "Write", method: "POST", path: secret.api.data, data, secrets: Object.keys(data),
+		body: secret.isVersioned ? { data, ...(isChecked && { options: { cas } }) } : data,
+		cli: buildCommand(secret, "put", isChecked && `-cas=${cas}`), capabilities: cas === 0 ? ["create"] : ["update"],
+	};
 }
 
 export const isConflict = (error) => /check-and-set|in the meantime|already exists/.test(error.message);
 
 async function requireVersion(secret, version) {
-  const current = (await readSecret(secret))?.metadata.version;
-  if (current !== version) throw new Error(`${secret.name} was changed in the meantime.`);
+	const current = (await readSecret(secret))?.metadata.version;
+	if (current !== version) throw new Error(`${secret.name} was changed in the meantime.`);
 }
 
 /** Write `data` in place of `before`, which is the result of `readSecret` or undefined if unknown, and offer to undo it. */
 export async function saveSecret(secret, may, before, data, cas) {
-  const then = () => navigate(secret.path);
-  if (!secret.isVersioned) return saveUnversioned(secret, may, before, data);
-  const { version } = (await send(buildWrite(secret, data, cas))).data;
-  const text = `Saved version ${version} of ${secret.name}.`;
-  if (before?.data) {
-    const undo = () => send(buildWrite(secret, before.data, version)).catch((error) => {
-      throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
-    });
-    offerUndo({ text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, then });
-  } else if (may.read && (may.deleteVersion || may.delete)) {
-    const undo = () => requireVersion(secret, version).then(() => deleteVersion(secret, may, version));
-    offerUndo({ text, effect: `Undo deletes version ${version}.`, undo, then });
-  } else {
-    announce(text);
-  }
+	const then = () => navigate(secret.path);
+	if (!secret.isVersioned) return saveUnversioned(secret, may, before, data);
+	const { version } = (await send(buildWrite(secret, data, cas))).data;
+	const text = `Saved version ${version} of ${secret.name}.`;
+	if (before?.data) {
+		const undo = () => send(buildWrite(secret, before.data, version)).catch((error) => {
+			throw isConflict(error) ? new Error(`${secret.name} was changed in the meantime.`) : error;
+		});
+		offerUndo({ text, effect: `Undo writes the data of version ${cas} as a new version.`, undo, then });
+	} else if (may.read && (may.deleteVersion || may.delete)) {
+		const undo = () => requireVersion(secret, version).then(() => deleteVersion(secret, may, version));
+		offerUndo({ text, effect: `Undo deletes version ${version}.`, undo, then });
+	} else {
+		announce(text);
+	}
 }
 
 async function saveUnversioned(secret, may, before, data) {
-  const message = { name: secret.name, text: `Saved ${secret.name}.`, read: () => readSecret(secret) };
-  if (may.read) await requireUnchanged(message.read, before ?? null, secret.name);
-  await send(buildWrite(secret, data, before === null ? 0 : undefined));
-  if (before) {
-    await offerRevert({ ...message, effect: "Undo writes the previous data.", revert: () => write(secret.path, before.data) });
-  } else if (may.read && may.delete) {
-    await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(secret.path), then: () => navigate(secret.folder) });
-  } else {
-    announce(message.text);
-  }
+	const message = { name: secret.name, text: `Saved ${secret.name}.`, read: () => readSecret(secret) };
+	if (may.read) await requireUnchanged(message.read, before ?? null, secret.name);
+	await send(buildWrite(secret, data, before === null ? 0 : undefined));
+	if (before) {
+		await offerRevert({ ...message, effect: "Undo writes the previous data.", revert: () => write(secret.path, before.data) });
+	} else if (may.read && may.delete) {
+		await offerRevert({ ...message, effect: "Undo deletes it.", revert: () => remove(secret.path), then: () => navigate(secret.folder) });
+	} else {
+		announce(message.text);
+	}
 }
 
 // Naming the version protects a newer one. Without that capability, only the latest version can be deleted.
 const deleteVersion = (secret, may, version) =>
-  may.deleteVersion && version ? write(secret.api.delete, { versions: [version] }) : remove(secret.api.data);
+	may.deleteVersion && version ? write(secret.api.delete, { versions: [version] }) : remove(secret.api.data);
 
 /** Return whether `deleteSecret` can be undone. */
 export const canUndoDeletion = (secret, may) => may.read && (secret.isVersioned ? may.undelete : may.create);
 
 export async function deleteSecret(secret, may, version) {
-  const text = version ? `Deleted version ${version} of ${secret.name}.` : `Deleted ${secret.name}.`;
-  const before = !secret.isVersioned && may.read && (await readSecret(secret));
-  if (secret.isVersioned && may.read && !may.deleteVersion) await requireVersion(secret, version);
-  await deleteVersion(secret, may, version);
-  if (!canUndoDeletion(secret, may)) return announce(text);
-  await offerRevert({ name: secret.name, text, then: () => navigate(secret.path),
-    effect: version ? "Undo undeletes it." : "Undo writes it again.",
-    read: async () => (secret.isVersioned ? (await readSecret(secret))?.metadata.version ?? null : readSecret(secret)),
-    revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)) });
+	const text = version ? `Deleted version ${version} of ${secret.name}.` : `Deleted ${secret.name}.`;
+	const before = !secret.isVersioned && may.read && (await readSecret(secret));
+	if (secret.isVersioned && may.read && !may.deleteVersion) await requireVersion(secret, version);
+	await deleteVersion(secret, may, version);
+	if (!canUndoDeletion(secret, may)) return announce(text);
+	await offerRevert({ name: secret.name, text, then: () => navigate(secret.path),
+		effect: version ? "Undo undeletes it." : "Undo writes it again.",
+		read: async () => (secret.isVersioned ? (await readSecret(secret))?.metadata.version ?? null : readSecret(secret)),
+		revert: () => (version ? write(secret.api.undelete, { versions: [version] }) : write(secret.path, before.data)) });
 }
 
 export async function undeleteVersion(secret, may, version) {
-  await write(secret.api.undelete, { versions: [version] });
-  const text = `Undeleted version ${version} of ${secret.name}.`;
-  if (may.deleteVersion) offerUndo({ text, effect: "Undo deletes it again.", undo: () => deleteVersion(secret, may, version) });
-  else announce(text);
+	await write(secret.api.undelete, { versions: [version] });
+	const text = `Undeleted version ${version} of ${secret.name}.`;
+	if (may.deleteVersion) offerUndo({ text, effect: "Undo deletes it again.", undo: () => deleteVersion(secret, may, version) });
+	else announce(text);
 }
