@@ -13,7 +13,7 @@ import msgspec
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.move import SecretMover, is_copy_of
-from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata
+from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Bool, Int, Text
 from strongroom_node.sdk.path import Path
@@ -44,8 +44,8 @@ class MoveSize:
         return self.secrets > limit.secrets or self.values > limit.values or self.bytes > limit.bytes
 
 
-ATOMIC_MAX: Final = MoveSize(5000, VERSIONS_MAX, TRANSACTION_BYTES_MAX)
-"""One transaction, which delays other requests by about 0.1 s."""
+ATOMIC_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
+"""One transaction, which delays other requests by 0.1 to 0.2 s. A leader must not be silent for 0.3 s."""
 BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
 """One batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 

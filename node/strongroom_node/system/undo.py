@@ -1,7 +1,7 @@
 """`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, by adding to its history.
 
-A scan in slices plans and authorizes each secret. The transaction plans each again, and fails if the plan differs from
-the one that was authorized and audited. See ADR 0033.
+A scan in slices plans and authorizes each secret. If a secret changes before the transaction, it is planned again,
+and the request fails unless the plan is the same. See ADR 0033.
 """
 
 import heapq
@@ -24,6 +24,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
+from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -43,8 +44,8 @@ _STEP_ACCESSES: Final = {
 _PROBLEM_TEXTS: Final = {
     Problem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
     Problem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
-    Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to tell its state; a snapshot may have it",
-    Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one away first",
+    Problem.HISTORY_INCOMPLETE: "it was undeleted too often since then to determine its state; a snapshot may have it",
+    Problem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
     Problem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
 }
 _NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
@@ -189,11 +190,17 @@ class FolderUndo:
             parts.mounts.require_live(mount, location.path)
             with location.engine.view.transaction() as tx:
                 for planned in changes:
-                    undo = self._undoer.plan(tx, planned.name)
-                    if undo.plan != planned.plan or self._list_accesses(undo) != self._list_accesses(planned):
-                        raise BadRequest(f"{mount.path}{undo.name} changed during the request; repeat it")
-                    self._undoer.apply(tx, undo)
+                    self._undoer.apply(tx, self._refresh_plan(tx, planned))
             await tx.commit()
+
+    def _refresh_plan(self, tx: Transaction, planned: SecretUndo) -> SecretUndo:
+        """Return the plan on the current records. Raises BadRequest if it is not the one that was authorized."""
+        if self._undoer.is_current(tx, planned):
+            return planned
+        undo = self._undoer.plan(tx, planned.name)
+        if undo.plan != planned.plan or self._list_accesses(undo) != self._list_accesses(planned):
+            raise BadRequest(f"{self._location.engine.mount.path}{undo.name} changed during the request; repeat it")
+        return undo
 
     def _describe_change(self, undo: SecretUndo) -> dict[str, Any]:
         plan, secret = undo.plan, undo.secret

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from support.kv_tools import create_token, dump_folder, get, list_records, put
 
+from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RequestError
 from strongroom_node.system import move as move_module
 from strongroom_node.system.move import MoveSize
@@ -196,6 +197,25 @@ async def test_a_secret_above_the_transaction_limit_can_only_be_renamed(node, te
     await put(node, "secret/team/large", *["x" * 900_000] * 10)
     assert "secret/team/large exceed 8 MiB" in await reject(node, BadRequest, target="other/", batched=True)
     assert (await move(node))["secrets"] == 4
+
+
+async def test_nothing_moves_if_the_entries_of_the_secrets_cannot_be_audited(node, team, monkeypatch):
+    audit = node.core.parts.audit
+    responses = []
+
+    async def audit_request(request, **_options):
+        request.audited = True
+        if request.path == "secret/data/shop/empty":
+            raise AuditFailed("the spool is full")
+
+    async def audit_response(request, response, error):
+        responses.append((request.path, type(error)))
+
+    monkeypatch.setattr(type(audit), "is_enabled", True)
+    monkeypatch.setattr(audit, "audit_request", audit_request)
+    monkeypatch.setattr(audit, "audit_response", audit_response)
+    await reject(node, AuditFailed)
+    assert ("secret/metadata/team/db", AuditFailed) in responses
 
 
 @pytest.mark.parametrize("delay", range(8))

@@ -17,7 +17,7 @@ _log = structlog.get_logger("core")
 
 
 class TrashedMount(msgspec.Struct, frozen=True, kw_only=True):
-    """A disabled mount. Times are Unix seconds; `expires` is 0 once erasing has begun."""
+    """A disabled mount. Times are Unix seconds; `expires` is 0 once erasing has started."""
 
     mount: Mount
     disabled: float

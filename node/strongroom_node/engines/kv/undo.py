@@ -45,6 +45,8 @@ class SecretUndo(NamedTuple):
     live: SecretMetadata | None
     trashed: TrashedSecret | None
     archived: SecretMetadata | None
+    packed: bytes | None
+    """The live record as stored."""
 
     @property
     def secret(self) -> SecretMetadata | None:
@@ -72,12 +74,17 @@ class SecretUndoer:
         archived = None if archived_packed is None else record.decode_secret(archived_packed)
         now = self.engine.now()
         if self.time is None:
-            return SecretUndo(name, plan_undo_to_snapshot(live, archived, now), live, None, archived)
+            return SecretUndo(name, plan_undo_to_snapshot(live, archived, now), live, None, archived, packed)
         entry = reader.get(self.trash_keys[name]) if name in self.trash_keys else None
         trashed = None if entry is None else decode_trashed(entry)
         removed = None if trashed is None else trashed.secret
         plan = plan_undo_to_time(live, removed, self.time, now, archived, self.archive.time)
-        return SecretUndo(name, plan, live, trashed, archived)
+        return SecretUndo(name, plan, live, trashed, archived, packed)
+
+    def is_current(self, tx: Transaction, undo: SecretUndo) -> bool:
+        """Return whether the records of a plan are unchanged, which is much cheaper than planning again."""
+        is_trash_current = undo.trashed is None or tx.get(self.trash_keys[undo.name]) is not None
+        return is_trash_current and tx.get(METADATA + undo.name) == undo.packed
 
     def measure(self, undo: SecretUndo) -> int:
         """Estimate from above the bytes that `apply` adds to a transaction."""
@@ -92,8 +99,8 @@ class SecretUndoer:
         return size
 
     def apply(self, tx: Transaction, undo: SecretUndo) -> None:
-        """Write a plan that was made in this transaction."""
-        name, plan, secret, trashed, archived = undo
+        """Write a plan that is current in this transaction."""
+        name, plan, secret, trashed, archived, _ = undo
         if trashed is not None and plan.restore is Source.TRASH:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
         elif archived is not None and plan.restore is Source.SNAPSHOT:
