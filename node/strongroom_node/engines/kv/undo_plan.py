@@ -1,6 +1,6 @@
 """Decide which writes return a KV v2 secret to a past state. No I/O; times are microseconds since the epoch.
 
-Values are never compared: whether a plan is empty would reveal to a caller who can only write whether a guess was right.
+Values are never compared: an empty plan would confirm a guess to a caller who can only write.
 Two versions count as equal if one is the origin of the other, or both have the same origin.
 """
 
