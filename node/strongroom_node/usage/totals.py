@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -29,7 +29,7 @@ OVERFLOW_COUNTERS_MAX: Final = 2000
 """Overflow counters that a full table still keeps by caller."""
 
 
-class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
+class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=False):
     """The owner of a token (see `Owner`) and the token's own policies. All fields are empty without a valid token."""
 
     entity_id: str = ""
@@ -67,7 +67,7 @@ class CounterKey(msgspec.Struct, frozen=True, gc=False):
     is_allowed: bool
 
 
-class Total(NamedTuple):
+class Total(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A number of requests, with the times of the first and the last one in Unix seconds."""
 
     requests: int
