@@ -31,6 +31,11 @@ class AzureIdentityUnreachable(CredentialsUnavailable):
     """The service that issues this host's tokens is unreachable; a retry may succeed."""
 
 
+def find_identity_source(environment: Mapping[str, str]) -> str | None:
+    """Return the variable that selects this host's identity, or None for the managed identity of a virtual machine."""
+    return next((name for name in (*_APPLICATION_VARIABLES, *_PLATFORM_VARIABLES) if environment.get(name)), None)
+
+
 def fetch_host_token(
     resource: str, environment: Mapping[str, str], *, client_id: str = "", scope: str = "", authority: str = ""
 ) -> tuple[str, float]:
@@ -39,8 +44,7 @@ def fetch_host_token(
     `client_id` selects a user-assigned identity. Raises CredentialsUnavailable.
     """
     client_id = client_id or environment.get("AZURE_CLIENT_ID", "")
-    source = next((name for name in (*_APPLICATION_VARIABLES, *_PLATFORM_VARIABLES) if environment.get(name)), None)
-    if source is None:
+    if (source := find_identity_source(environment)) is None:
         resource = scope.removesuffix("/.default") or resource
         return fetch_metadata_token(resource, environment, client_id=client_id)
     return _fetch_library_token(source, scope or f"{resource}/.default", client_id, authority)

@@ -34,10 +34,11 @@ LEFT_OUT = (
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
     "/consul/(config/access|creds)(/|$)",
+    "/auth/azure/(login|rotate-root)$",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
-METHODS = ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
+METHODS = ("approle", "aws", "azure", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
 ENGINES = ("aws", "consul", "database", "pki", "rabbitmq", "ssh", "totp", "transit")
 
 

@@ -208,6 +208,13 @@ class FakeAzure(FakeCloud):
         raise CloudResponse(400, {"error": "invalid_request", "error_description": "Identity not found"})
 
 
+async def advance(node, *steps):
+    """Advance a node's clock by each number of seconds, and run the revocations and tasks that become due."""
+    for seconds in steps:
+        node.time += seconds
+        await node.core.parts.expiration.revoke_all_due()
+
+
 @contextmanager
 def running_azure(monkeypatch):
     """Run a fake Azure, which this process and its children use."""

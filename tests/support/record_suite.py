@@ -39,6 +39,10 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "role/{role}": {"auth_type": "ec2", "bound_region": ["eu-west-1"], "role_tag": "vault"},
         **{f"config/tidy/{name}": {"safety_buffer": 60, "disable_periodic_tidy": True} for name in _AWS_LISTS},
     },
+    "azure": {
+        "config": {"tenant_id": "t", "resource": "api://a", "client_id": "c", "client_secret": "s3cret"},
+        "role/{name}": {"bound_group_ids": ["ops"], "bound_locations": ["westeurope"], "token_ttl": 60},
+    },
     "cert": {
         "certs/{name}": {"certificate": _AUTHORITY.pem, "allowed_names": ["*.acme"], "token_ttl": 60},
         "config": {"disable_binding": True, "ocsp_cache_size": 10},

@@ -168,6 +168,18 @@ class World:
 async def running_world():
     """A node with a mount of every auth method."""
     async with running_node() as node:
-        for method in ("approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass"):
+        for method in (
+            "approle",
+            "aws",
+            "azure",
+            "cert",
+            "github",
+            "jwt",
+            "kubernetes",
+            "ldap",
+            "okta",
+            "radius",
+            "userpass",
+        ):
             await node.ask("update", f"sys/auth/{method}", type=method)
         yield node

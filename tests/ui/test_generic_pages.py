@@ -32,6 +32,7 @@ ITEMS = {
     "transit": ("keys", {"type": "ed25519"}),
     "auth/approle": ("role", {"token_policies": "team"}),
     "auth/aws": ("role", {"resolve_aws_unique_ids": False, "bound_iam_principal_arn": ARN}),
+    "auth/azure": ("role", {"bound_group_ids": "team"}),
     "auth/cert": ("certs", {"certificate": PEM, "token_policies": "team"}),
     "auth/github": ("map/teams", {"value": "team"}),
     "auth/jwt": ("role", {"role_type": "jwt", "bound_audiences": "app", "user_claim": "email"}),

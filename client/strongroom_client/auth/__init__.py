@@ -2,6 +2,7 @@
 
 from strongroom_client.auth.approle_login import approle
 from strongroom_client.auth.aws_login import aws
+from strongroom_client.auth.azure_login import azure
 from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import cert, github, jwt, kubernetes, ldap, radius, token, token_file, userpass
 
@@ -9,6 +10,7 @@ __all__ = [
     "LoginMethod",
     "approle",
     "aws",
+    "azure",
     "cert",
     "github",
     "jwt",

@@ -31,6 +31,13 @@ def _build_aws(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
     return auth.aws(config["role"], mount=mount, **{name: config[name] for name in names})
 
 
+def _build_azure(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    if config["authenticate_from_environment"]:  # as in Vault, the variables then select the identity
+        return auth.azure(config["role"], config["resource"], mount=mount, from_environment=True, scope=config["scope"])
+    selectors = {name: config[name] for name in ("client_id", "object_id")}
+    return auth.azure(config["role"], config["resource"], mount=mount, **selectors)
+
+
 def _build_jwt(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
     return auth.jwt(
         config["role"],
@@ -53,6 +60,7 @@ def _build_password(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
 _BUILDERS: Final[Mapping[str, _Builder]] = {
     "approle": _build_approle,
     "aws": _build_aws,
+    "azure": _build_azure,
     "cert": lambda config, mount: auth.cert(config["name"], mount=mount, reload=config["reload"]),
     "github": lambda config, mount: auth.github(token_file=config["token_file_path"], mount=mount),
     "jwt": _build_jwt,

@@ -9,6 +9,7 @@ from strongroom_node.sdk.engine import EngineType
 BUILTIN: Final[dict[str, str]] = {
     "approle": "strongroom_node.auth.approle",
     "aws": "strongroom_node.auth.aws",
+    "azure": "strongroom_node.auth.azure",
     "cert": "strongroom_node.auth.cert",
     "github": "strongroom_node.auth.github",
     "jwt": "strongroom_node.auth.jwt",

@@ -37,6 +37,7 @@ CASELESS = {
     "auth/github/map/teams/{}": {"value": "p"},
     "auth/github/map/users/{}": {"value": "p"},
     "auth/aws/role/{}": {"auth_type": "ec2", "bound_account_id": "123456789012"},
+    "auth/azure/role/{}": {"bound_group_ids": "g"},
     "identity/entity/name/{}": {},
     "identity/group/name/{}": {},
 }

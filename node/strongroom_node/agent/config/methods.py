@@ -50,6 +50,14 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "nonce": _IGNORED,
         "credential_poll_interval": _IGNORED,
     },
+    "azure": {
+        "role": _REQUIRED,
+        "resource": _REQUIRED,
+        "object_id": _TEXT,
+        "client_id": _TEXT,
+        "scope": _TEXT,
+        "authenticate_from_environment": _FALSE,
+    },
     "cert": {
         "name": _TEXT,
         "ca_cert": _TEXT,
@@ -73,7 +81,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
     "userpass": _PASSWORD,
 }
 
-_NOT_IN_SERVER: Final = frozenset({"alicloud", "azure", "cf", "gcp", "kerberos", "oci", "pcf"})
+_NOT_IN_SERVER: Final = frozenset({"alicloud", "cf", "gcp", "kerberos", "oci", "pcf"})
 
 
 def explain_unsupported(method_type: str) -> str:

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from strongroom_client.auth import requests
 from strongroom_client.auth.aws_login import build_aws_login, find_aws_keys
+from strongroom_client.auth.azure_login import RESOURCE_DEFAULT, RESOURCE_FIELDS, AzureTokenSource, build_azure_login
 from strongroom_client.auth.requests import LoginRequest, convert_token_lookup
 from strongroom_client.aws_signature import AWSKeys
 from strongroom_client.errors import APIError, CredentialsUnavailable
@@ -100,6 +101,23 @@ def _log_in_with_aws(client: SyncClient, credentials: LoginCredentials) -> Respo
     return _send(client, build_aws_login(credentials.path, keys, time.time(), **options))
 
 
+def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    values, role = credentials.values, credentials.require("role")
+    fields = {name: values.get(name, "") for name in RESOURCE_FIELDS}
+    if values.get("jwt"):
+        return _send(client, requests.build_login(credentials.path, role=role, jwt=values["jwt"], **fields))
+    client_id, object_id = values.get("client_id", ""), values.get("object_id", "")
+    if client_id and object_id:
+        raise LoginFailed("only one of 'object_id' or 'client_id' may be provided")
+    resource = values.get("resource") or RESOURCE_DEFAULT
+    source = AzureTokenSource(resource, client_id, object_id, from_environment=not object_id)
+    try:
+        request = build_azure_login(credentials.path, role, source, credentials.environment, fields)
+    except CredentialsUnavailable as error:
+        raise LoginFailed(str(error)) from error
+    return _send(client, request)
+
+
 def _log_in_with_oidc(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
@@ -176,6 +194,34 @@ Configuration:
 
   role=<string>
       The role to use; by default, the one with the principal's name.""",
+    ),
+    "azure": Method(
+        _log_in_with_azure,
+        """Usage: {program} login -method={type} [CONFIG K=V...]
+
+  Logs in with the managed identity of this virtual machine, or with the
+  identity that the AZURE_* environment variables select.
+
+      $ {program} login -method={type} role=web
+
+Configuration:
+
+  role=<string>
+      The role to use.
+
+  resource=<string>
+      The audience that the mount requires; https://management.azure.com/ by
+      default.
+
+  client_id=<string>, object_id=<string>
+      The user-assigned identity to use.
+
+  jwt=<string>
+      An access token, instead of requesting one.
+
+  subscription_id=<string>, resource_group_name=<string>, vm_name=<string>,
+  vmss_name=<string>, resource_id=<string>
+      The identity's resource. Without these and jwt, this virtual machine.""",
     ),
     "cert": Method(
         _log_in_with_cert,

@@ -84,6 +84,8 @@ class AzureCredentials:
     tenant_id: str = ""
     client_id: str = ""
     client_secret: str = field(default="", repr=False)
+    fallback_secret: str = field(default="", repr=False)
+    """Tried if Azure rejects `client_secret`, shortly after a rotation."""
 
     def __post_init__(self) -> None:
         """Raise BadRequest if the tenant is malformed, or if a secret lacks its tenant or client ID."""
@@ -159,6 +161,15 @@ class AzureClient:
         graph = self.credentials.environment.graph
         return await self.rest.call(method, f"{graph}/v1.0{path}", tokens=self.get_tokens(graph), **options)
 
+    async def find_graph(self, path: str, *, operation: str) -> dict[str, Any] | None:
+        """Return a Graph object, or None if it does not exist or has not replicated yet."""
+        try:
+            return await self.call_graph("GET", path, operation=operation)
+        except CloudError as error:
+            if error.status != 404:
+                raise
+            return None
+
     async def list_graph(self, path: str, **options: Any) -> list[dict[str, Any]]:
         """Return all items of a Graph collection."""
         graph = self.credentials.environment.graph
@@ -187,18 +198,27 @@ class AzureClient:
         credentials = self.credentials
         if not credentials.client_secret:
             return await self._fetch_host_token(resource)
+        try:
+            return await self._exchange_secret(resource, credentials.client_secret)
+        except SystemRejected:
+            if not credentials.fallback_secret:
+                raise
+            return await self._exchange_secret(resource, credentials.fallback_secret)
+
+    async def _exchange_secret(self, resource: str, secret: str) -> AccessToken:
+        credentials = self.credentials
         url = f"{credentials.environment.authority}/{credentials.tenant_id}/oauth2/v2.0/token"
         form = {
             "grant_type": "client_credentials",
             "client_id": credentials.client_id,
-            "client_secret": credentials.client_secret,
+            "client_secret": secret,
             "scope": f"{resource}/.default",
         }
         try:
             response = await self.rest.call("POST", url, operation="log in", form=form, is_idempotent=True)
         except CloudError as error:
             # Callers read a CloudError's status as the outcome of their own call, such as 404 for "already deleted".
-            raise SystemRejected(error.messages[0].replace(credentials.client_secret, "[client_secret]")) from None
+            raise SystemRejected(error.messages[0].replace(secret, "[client_secret]")) from None
         lifetime = str(response.get("expires_in"))
         return AccessToken(require_text(response, "access_token"), float(lifetime) if lifetime.isdecimal() else 0.0)
 

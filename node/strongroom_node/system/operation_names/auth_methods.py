@@ -71,6 +71,11 @@ auth/aws/tidy/identity-accesslist post=aws-tidy-identity-access-list
 auth/aws/tidy/identity-whitelist post=aws-tidy-identity-whitelist
 auth/aws/tidy/roletag-blacklist post=aws-tidy-role-tag-blacklist
 auth/aws/tidy/roletag-denylist post=aws-tidy-role-tag-deny-list
+auth/azure/config delete=azure-delete-auth-configuration get=azure-read-auth-configuration post=azure-configure-auth
+auth/azure/login post=azure-login
+auth/azure/role get=azure-list-auth-roles
+auth/azure/role/{} delete=azure-delete-auth-role get=azure-read-auth-role post=azure-write-auth-role
+auth/azure/rotate-root post=azure-rotate-root-credentials
 auth/cert/certs get=cert-list-certificates
 auth/cert/certs/{} delete=cert-delete-certificate get=cert-read-certificate post=cert-write-certificate
 auth/cert/config get=cert-read-configuration post=cert-configure

@@ -30,6 +30,7 @@ const METHODS = {
 	jwt: ["JWT", "CI jobs and workloads with a signed token."],
 	cert: ["TLS certificate", "Clients with a certificate."],
 	aws: ["AWS", "IAM principals and EC2 instances."],
+	azure: ["Azure", "Managed identities."],
 	github: ["GitHub", "Members of an organization."],
 	okta: ["Okta", "Users of an Okta organization."],
 	radius: ["RADIUS", "Users of a RADIUS server."],

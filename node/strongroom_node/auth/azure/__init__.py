@@ -1,0 +1,19 @@
+"""The Azure auth method: managed identities and applications log in with an Entra ID access token."""
+
+from strongroom_node.auth.azure import config, login, roles
+from strongroom_node.auth.azure.engine import AzureAuthEngine
+from strongroom_node.sdk.cloud import azure_rotation
+from strongroom_node.sdk.engine import EngineType
+
+ENGINE = EngineType(
+    name="azure",
+    summary="Authenticates Azure managed identities and applications.",
+    make=AzureAuthEngine,
+    paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *login.PATHS),
+    tasks=azure_rotation.TASKS,
+    is_auth=True,
+    login_path="login",
+    role_of_login=login.resolve_login_role,
+    renew_login=login.renew,
+    help="A caller presents an access token of the configured tenant. Roles bind its principal, groups and resource.",
+)

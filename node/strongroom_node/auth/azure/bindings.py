@@ -1,0 +1,118 @@
+"""Compare a role's bindings with a token's claims and with the resource that a login names. No I/O.
+
+Azure's names are case-insensitive. Resource IDs are compared by whole segments, so `web` never matches `web2`.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from strongroom_node.auth.azure.engine import Role
+from strongroom_node.auth.azure.tenant import IdentityClaims
+from strongroom_node.sdk.errors import BadRequest
+
+VIRTUAL_MACHINES: Final = "Microsoft.Compute/virtualMachines"
+SCALE_SETS: Final = "Microsoft.Compute/virtualMachineScaleSets"
+UNBOUND_IDENTITY: Final = (
+    "expected specific bound_group_ids or bound_service_principal_ids; both cannot be empty or '*'"
+)
+
+_RESOURCE_ID: Final = re.compile(
+    r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+(?:/[^/]+/[^/]+)+)", re.IGNORECASE | re.ASCII
+)
+_NAME: Final = re.compile(r"[\w.()-]*[\w()-]")
+_GUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+
+class ResourceID(NamedTuple):
+    """The parts of a Resource Manager ID. For a child resource, `kind` and `name` have a segment for each level."""
+
+    subscription_id: str
+    group: str
+    kind: str
+    name: str
+
+
+class NamedResource(NamedTuple):
+    """The fields in which a login names its resource. None of them is verified."""
+
+    subscription_id: str = ""
+    resource_group_name: str = ""
+    vm_name: str = ""
+    vmss_name: str = ""
+    resource_id: str = ""
+
+    def validate(self) -> None:
+        """Raise BadRequest for a malformed field."""
+        if self.subscription_id and not _GUID.fullmatch(self.subscription_id):
+            raise BadRequest("invalid subscription id: it must be a GUID")
+        for field in ("resource_group_name", "vm_name", "vmss_name"):
+            if (name := getattr(self, field)) and not _NAME.fullmatch(name):
+                raise BadRequest(f"invalid {field}: Azure does not allow this name")
+
+    def build_id(self, kind: str, name: str) -> str:
+        """Return the ID of a resource in the named resource group."""
+        return (
+            f"/subscriptions/{self.subscription_id}/resourceGroups/{self.resource_group_name}/providers/{kind}/{name}"
+        )
+
+    def contains(self, resource: ResourceID) -> bool:
+        """Return whether a resource is in the named subscription and resource group."""
+        return is_same(resource.subscription_id, self.subscription_id) and is_same(
+            resource.group, self.resource_group_name
+        )
+
+
+def parse_resource_id(text: str) -> ResourceID | None:
+    """Parse the ID of a resource in a resource group, or return None."""
+    match = _RESOURCE_ID.fullmatch(text)
+    if match is None:
+        return None
+    namespace, *segments = match[3].split("/")
+    return ResourceID(match[1], match[2], "/".join((namespace, *segments[::2])), "/".join(segments[1::2]))
+
+
+def is_same(one: str, other: str) -> bool:
+    """Return whether two names differ only in case. Characters such as the Kelvin sign do not equal ASCII letters."""
+    return one.lower() == other.lower() and one.upper() == other.upper()
+
+
+def is_allowed(value: str, bound: Sequence[str]) -> bool:
+    """Return whether a binding is empty or has the value."""
+    return not bound or any(is_same(value, each) for each in bound)
+
+
+def check_identity(role: Role, claims: IdentityClaims) -> None:
+    """Raise BadRequest unless the role allows the token's principal and one of its groups."""
+    if not role.binds_identity:
+        raise BadRequest(UNBOUND_IDENTITY)
+    if role.bound_service_principal_ids != ("*",) and not is_allowed(claims.oid, role.bound_service_principal_ids):
+        raise BadRequest(f"service principal not authorized: {claims.oid}")
+    bound_groups = {group.lower() for group in role.bound_group_ids}
+    if role.bound_group_ids not in {(), ("*",)} and bound_groups.isdisjoint(group.lower() for group in claims.groups):
+        raise BadRequest(f"groups not authorized: none of the token's {len(claims.groups)} groups is bound to the role")
+
+
+def select_confirmed_fields(named: NamedResource, claims: IdentityClaims) -> NamedResource:
+    """Return the named fields that one of the token's resource IDs confirms. The others are empty."""
+    confirmed = NamedResource()
+    for text in (claims.xms_az_rid, claims.xms_mirid):
+        resource = parse_resource_id(text)
+        if resource is not None and named.contains(resource):
+            is_vm = is_same(resource.kind, VIRTUAL_MACHINES)
+            confirmed = NamedResource(
+                named.subscription_id,
+                named.resource_group_name,
+                named.vm_name if is_vm and is_same(resource.name, named.vm_name) else confirmed.vm_name,
+                named.vmss_name if _is_in_scale_set(resource, named.vmss_name) else confirmed.vmss_name,
+                named.resource_id if is_same(text, named.resource_id) else confirmed.resource_id,
+            )
+    return confirmed
+
+
+def _is_in_scale_set(resource: ResourceID, name: str) -> bool:
+    """Return whether a resource is a uniform scale set, or a machine of a flexible one, named `NAME_INSTANCE`."""
+    if is_same(resource.kind, VIRTUAL_MACHINES):
+        return is_same(resource.name.rpartition("_")[0], name)
+    is_uniform = any(is_same(resource.kind, kind) for kind in (SCALE_SETS, f"{SCALE_SETS}/virtualMachines"))
+    return is_uniform and is_same(resource.name.partition("/")[0], name)

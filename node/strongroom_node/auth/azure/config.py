@@ -1,0 +1,49 @@
+"""Configure the tenant, the audience and the credentials for Resource Manager."""
+
+from typing import Any, Final
+
+from strongroom_node.auth.azure.engine import CONFIG, AzureAuthEngine, Config
+from strongroom_node.sdk.cloud.azure_mount import CONFIG_FIELDS, CONFIG_RESPONSE
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Int, SignedDuration, Text
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+RETRIES_MAX: Final = 100
+"""More retries cannot fit into a request of 90 seconds."""
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    names = ("resource", "max_retries", "retry_delay", "max_retry_delay")
+    return config.describe() | {name: getattr(config, name) for name in names}
+
+
+async def _write_config(engine: AzureAuthEngine, request: Request) -> Response | None:
+    """Update the configuration, without calling Azure."""
+
+    def validate(config: Config) -> None:
+        if config.max_retries > RETRIES_MAX:
+            raise BadRequest(f"max_retries is at most {RETRIES_MAX}")
+        engine.get_credentials(config)
+        engine.require_setting(config, "resource")
+
+    await engine.write_config(request, Config(), validate)
+    return None
+
+
+PATHS = CONFIG.paths(
+    "config",
+    fields={
+        **CONFIG_FIELDS,
+        "resource": Text("Audience that tokens must have, such as https://management.azure.com/.", common=True),
+        "max_retries": Int("How often a throttled or failed call to Azure is retried.", default=3),
+        "retry_delay": SignedDuration("Delay before the first retry. It doubles with each retry.", default=4),
+        "max_retry_delay": SignedDuration("Longest delay before a retry.", default=60),
+    },
+    describe=_describe_config,
+    write=_write_config,
+    delete=AzureAuthEngine.delete_config,
+    has_create=True,
+    answer=CONFIG_RESPONSE,
+    help="Configure the tenant and the audience of tokens, and the credentials for Azure.",
+)

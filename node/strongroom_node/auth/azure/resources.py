@@ -1,0 +1,182 @@
+"""Verify with Resource Manager that a token's identity belongs to a resource that the role allows."""
+
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from strongroom_node.auth.azure.bindings import (
+    SCALE_SETS,
+    VIRTUAL_MACHINES,
+    NamedResource,
+    is_allowed,
+    is_same,
+    parse_resource_id,
+    select_confirmed_fields,
+)
+from strongroom_node.auth.azure.engine import AzureAuthEngine, Role
+from strongroom_node.auth.azure.tenant import IdentityClaims
+from strongroom_node.sdk.cloud.azure import AzureClient
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+
+T = TypeVar("T")
+
+COMPUTE_API_VERSION: Final = "2022-11-01"
+IDENTITY_API_VERSION: Final = "2023-01-31"
+PROVIDERS_API_VERSION: Final = "2021-04-01"
+DEFAULT_API_VERSION: Final = "2022-03-01"
+"""Vault's version for a resource type that its provider does not list."""
+
+USER_IDENTITIES: Final = "Microsoft.ManagedIdentity/userAssignedIdentities"
+
+
+class _Principal(msgspec.Struct, rename="camel"):
+    principal_id: str | None = None
+    client_id: str | None = None
+
+
+class _Identities(_Principal, rename="camel"):
+    user_assigned_identities: dict[str, _Principal | None] | None = None
+
+
+class _Resource(msgspec.Struct):
+    location: str | None = None
+    identity: _Identities | None = None
+
+
+class _UserIdentity(msgspec.Struct):
+    properties: _Principal
+    location: str | None = None
+
+
+class _ResourceType(msgspec.Struct, rename="camel"):
+    resource_type: str
+    api_versions: list[str] = []
+
+
+async def verify_resource(
+    engine: AzureAuthEngine, role: Role, claims: IdentityClaims, named: NamedResource
+) -> NamedResource:
+    """Check the role's resource bindings, and return the fields that are verified. Raises BadRequest."""
+    confirmed = _check_named_fields(role, claims, named)
+    client = engine.get_client()
+    is_group_allowed = is_allowed(named.resource_group_name, role.bound_resource_groups)
+    resource = await _fetch_named_resource(engine, client, named)
+    if resource is not None and await _has_principal(client, resource, claims.oid):
+        if not is_group_allowed:
+            raise BadRequest("resource group not authorized")
+        _check_location(role, resource.location)
+        return confirmed if named.vm_name or named.vmss_name else named
+    # A pod's workload identity is attached to no resource. Only its own resource group and location are known.
+    if claims.appid and not role.bound_scale_sets:
+        for group in role.bound_resource_groups or (named.resource_group_name,):
+            identity_group = NamedResource(named.subscription_id, group)
+            if identity := await _find_user_identity(client, identity_group, claims.appid):
+                _check_location(role, identity.location)
+                return identity_group
+    if not is_group_allowed:
+        raise BadRequest("resource group not authorized")
+    raise BadRequest("neither token object id nor token app id match expected identities")
+
+
+def _check_named_fields(role: Role, claims: IdentityClaims, named: NamedResource) -> NamedResource:
+    """Run the checks that need no call, and return the fields that the token confirms."""
+    if not named.subscription_id or not named.resource_group_name:
+        raise BadRequest("subscription_id and resource_group_name are required")
+    if not is_allowed(named.subscription_id, role.bound_subscription_ids):
+        raise BadRequest("subscription not authorized")
+    if role.bound_scale_sets and not named.vmss_name:
+        raise BadRequest("scale set requires the vmss_name field to be set")
+    if not is_allowed(named.vmss_name, role.bound_scale_sets):
+        raise BadRequest("scale set not authorized")
+    confirmed = select_confirmed_fields(named, claims)
+    field = "vmss_name" if named.vmss_name else "vm_name"
+    if getattr(named, field):
+        if not claims.xms_mirid and not claims.xms_az_rid:
+            raise BadRequest("xms_az_rid and xms_mirid claims are missing from token")
+        if not getattr(confirmed, field):
+            raise BadRequest(f"the token's xms_az_rid and xms_mirid claims do not match {field} and its resource group")
+        if not is_allowed(named.resource_group_name, role.bound_resource_groups):
+            raise BadRequest("resource group not authorized")
+    return confirmed
+
+
+def _check_location(role: Role, location: str | None) -> None:
+    """Compare regions without spaces: some providers report "West Europe" for `westeurope`."""
+    if not is_allowed((location or "").replace(" ", ""), [each.replace(" ", "") for each in role.bound_locations]):
+        raise BadRequest("location not authorized")
+
+
+async def _fetch_named_resource(engine: AzureAuthEngine, client: AzureClient, named: NamedResource) -> _Resource | None:
+    """Return the scale set, or else the virtual machine, or else the resource that a login names, if any."""
+    if named.vmss_name:
+        return await _fetch(client, named.build_id(SCALE_SETS, named.vmss_name), COMPUTE_API_VERSION, _Resource)
+    if named.vm_name:
+        return await _fetch(client, named.build_id(VIRTUAL_MACHINES, named.vm_name), COMPUTE_API_VERSION, _Resource)
+    if not named.resource_id:
+        return None
+    resource = parse_resource_id(named.resource_id)
+    if resource is None:
+        raise BadRequest("resource_id must be /subscriptions/ID/resourceGroups/GROUP/providers/NAMESPACE/TYPE/NAME")
+    if not named.contains(resource):
+        raise BadRequest("provided resource_id does not match subscription_id and resource_group_name")
+    if resource.kind.lower() not in engine.api_versions:
+        engine.api_versions |= await _fetch_api_versions(client, resource.subscription_id, resource.kind)
+    api_version = engine.api_versions.get(resource.kind.lower(), DEFAULT_API_VERSION)
+    return await _fetch(client, named.resource_id, api_version, _Resource)
+
+
+async def _fetch_api_versions(client: AzureClient, subscription_id: str, kind: str) -> dict[str, str]:
+    """Return the latest API version of each type of a provider, preferring those that are not previews."""
+    namespace = kind.partition("/")[0]
+    path = f"/subscriptions/{subscription_id}/providers/{namespace}"
+    try:
+        provider = await client.call_arm("GET", path, PROVIDERS_API_VERSION, operation="read a resource provider")
+    except CloudError as error:
+        raise BadRequest(f"unable to get the provider of the resource: {error}") from None
+    return {
+        f"{namespace}/{each.resource_type}".lower(): max(
+            each.api_versions, key=lambda name: ("preview" not in name, name)
+        )
+        for each in _convert(provider.get("resourceTypes") or [], list[_ResourceType])
+        if each.api_versions
+    }
+
+
+async def _has_principal(client: AzureClient, resource: _Resource, principal_id: str) -> bool:
+    """Return whether a principal is the resource's system-assigned identity or one of its user-assigned identities."""
+    identities = resource.identity or _Identities()
+    assigned = identities.user_assigned_identities or {}
+    if any(each and is_same(each.principal_id or "", principal_id) for each in (identities, *assigned.values())):
+        return True
+    for identity_id, each in assigned.items():
+        if not (each and each.principal_id):  # a flexible scale set lists only the IDs of its identities
+            identity = await _fetch(client, identity_id, IDENTITY_API_VERSION, _UserIdentity)
+            if is_same(identity.properties.principal_id or "", principal_id):
+                return True
+    return False
+
+
+async def _find_user_identity(client: AzureClient, group: NamedResource, client_id: str) -> _UserIdentity | None:
+    """Return the user-assigned identity with a client ID in a resource group. The permission to list is optional."""
+    try:
+        collection = group.build_id(USER_IDENTITIES, "")
+        items = await client.list_arm(collection, IDENTITY_API_VERSION, operation="list managed identities")
+    except CloudError:
+        return None
+    identities = _convert(items, list[_UserIdentity])
+    return next((each for each in identities if is_same(each.properties.client_id or "", client_id)), None)
+
+
+async def _fetch(client: AzureClient, resource_id: str, api_version: str, kind: type[T]) -> T:
+    try:
+        return _convert(await client.call_arm("GET", resource_id, api_version, operation="read a resource"), kind)
+    except CloudError as error:
+        raise BadRequest(f"unable to retrieve the resource's metadata: {error}") from None
+
+
+def _convert(document: Any, kind: type[T]) -> T:
+    try:
+        return msgspec.convert(document, kind)
+    except msgspec.ValidationError as error:
+        raise UpstreamFailed(f"Azure's description of a resource has an unexpected shape: {error}") from None

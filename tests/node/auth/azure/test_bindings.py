@@ -1,0 +1,23 @@
+"""Resource IDs are compared by whole segments, ignoring case."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, NamedResource, is_same, select_confirmed_fields
+from strongroom_node.auth.azure.tenant import IdentityClaims
+
+NAMES = st.text("aA2_", min_size=1, max_size=2)
+MACHINES = st.tuples(NAMES, NAMES, NAMES).map(lambda names: NamedResource(*names))
+
+
+@given(MACHINES, MACHINES, MACHINES)
+def test_a_machine_is_confirmed_only_if_one_claim_has_all_of_its_names(named, one, other):
+    one_id, other_id = (machine.build_id(VIRTUAL_MACHINES, machine.vm_name) for machine in (one, other))
+    confirmed = select_confirmed_fields(named, IdentityClaims(oid="a", xms_mirid=one_id.lower(), xms_az_rid=other_id))
+    assert (confirmed == named) is (str(named).lower() in {str(one).lower(), str(other).lower()})
+
+
+def test_letters_that_only_fold_alike_differ():
+    assert is_same("Über", "üBER")
+    assert not is_same("\N{KELVIN SIGN}ey", "key")
+    assert not is_same("maße", "masse")

@@ -1,0 +1,134 @@
+"""Root rotation of the Azure auth method and engine, with only the permission that their manuals list for it."""
+
+import itertools
+
+import pytest
+from support.fake_azure import TENANT, advance
+from support.fake_azure_graph import ALL_APPLICATIONS, OWNED_APPLICATIONS, Password
+from support.node import running_node
+
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, RequestError
+
+pytestmark = pytest.mark.integration
+
+
+class Mount:
+    def __init__(self, node, azure, path):
+        self.node, self.azure, self.path = node, azure, path
+
+    async def configure(self, *permissions):
+        self.application = self.azure.add_application(*permissions or (ALL_APPLICATIONS,))
+        self.passwords = self.azure.graph.objects[self.application.object_id].passwords
+        self.passwords.append(Password("of the seal", 0, 4e9, "=seal"))
+        credentials = {"client_id": self.application.client_id, "client_secret": self.application.client_secret}
+        await self.write(tenant_id=TENANT, resource="api://app", subscription_id="subscription", **credentials)
+
+    async def write(self, **fields):
+        await self.node.ask("update", f"{self.path}/config", **fields)
+
+    async def rotate(self):
+        return await self.node.ask("update", f"{self.path}/rotate-root")
+
+    @property
+    def engine(self):
+        return self.node.core.parts.router.find(f"{self.path}/").engine
+
+    @property
+    def secret(self):
+        return self.engine.get_client().credentials.client_secret
+
+    def assert_only_the_configured_and_the_foreign_secret_remain(self):
+        assert {password.secret for password in self.passwords} == {self.secret, "=seal"}
+
+
+@pytest.fixture(params=["auth/azure"])
+async def mount(azure, request):
+    async with running_node() as node:
+        azure.clock.attach(node)
+        await node.ask("update", "sys/auth/azure" if "/" in request.param else "sys/mounts/azure", type="azure")
+        mount = Mount(node, azure, request.param)
+        await mount.configure()
+        yield mount
+
+
+async def test_only_the_replaced_secret_is_removed_ten_minutes_later(mount):
+    await mount.write(root_password_ttl="24h")
+    for expiry in ("2023-11-15T22:13:20Z", "2023-11-15T22:23:21Z"):
+        old_secret = mount.secret
+        assert await mount.rotate() is None
+        config = (await mount.node.ask("read", f"{mount.path}/config")).data
+        assert config["root_password_expiration_date"] == expiry
+        assert mount.secret != old_secret
+        assert mount.secret not in str(config)
+        assert len(mount.passwords) == 3
+        await advance(mount.node, 601)
+        mount.assert_only_the_configured_and_the_foreign_secret_remain()
+
+
+async def test_the_switch_waits_until_azure_accepts_the_secret(mount, azure):
+    azure.lag_seconds = 300
+    assert "does not accept the new key yet" in (await mount.rotate()).warnings[0]
+    await advance(mount.node, 31)
+    assert mount.secret == mount.application.client_secret
+    await advance(mount.node, 300, 601)
+    assert mount.secret != mount.application.client_secret
+    mount.assert_only_the_configured_and_the_foreign_secret_remain()
+
+
+async def test_a_login_server_that_lacks_the_new_secret_gets_the_old_one(mount, azure):
+    await mount.rotate()
+    azure.lag_seconds = 300
+    assert await mount.engine.get_client().get_tokens("https://graph.microsoft.com").get()
+
+
+async def test_a_rotation_that_is_interrupted_at_any_call_leaves_a_working_mount(mount, azure):
+    for is_after in (False, True):
+        for skip in itertools.count():
+            await mount.configure()
+            fault = azure.inject(status=503, skip=skip, is_after=is_after, times=4)
+            try:
+                await mount.rotate()
+            except RequestError:
+                assert fault.hits
+            await advance(mount.node, 61, 601, 61, 601, 601)
+            azure.faults.clear()
+            mount.assert_only_the_configured_and_the_foreign_secret_remain()
+            if not fault.hits:
+                assert skip >= 6
+                break
+
+
+async def test_an_ambiguous_hint_removes_nothing(mount):
+    mount.passwords.append(Password("twin", 0, 4e9, mount.secret[:3] + "-twin"))
+    assert "cannot be told apart" in (await mount.rotate()).warnings[0]
+    await advance(mount.node, 601)
+    assert len(mount.passwords) == 4
+
+
+async def test_a_pending_secret_of_a_replaced_application_is_removed(mount, azure):
+    azure.lag_seconds, passwords = 60, mount.passwords
+    await mount.rotate()
+    await mount.configure(OWNED_APPLICATIONS)
+    await advance(mount.node, 61, 601)
+    assert [password.name for password in passwords] == ["initial", "of the seal"]
+
+
+async def test_a_period_rotates_the_secret(mount):
+    await mount.write(rotation_period="1h")
+    await advance(mount.node, 3601, 601)
+    assert mount.secret != mount.application.client_secret
+    mount.assert_only_the_configured_and_the_foreign_secret_remain()
+    await mount.node.ask("delete", f"{mount.path}/config")
+    assert mount.engine.system.task("rotate-root-on-schedule", "root") is None
+
+
+async def test_what_cannot_be_rotated_names_the_cause(mount):
+    await mount.configure(OWNED_APPLICATIONS)
+    with pytest.raises(CloudError, match="add a password: Authorization_RequestDenied"):
+        await mount.rotate()
+    await mount.write(client_secret="")
+    with pytest.raises(BadRequest, match="needs client_id and client_secret"):
+        await mount.rotate()
+    with pytest.raises(BadRequest, match="scheduled root rotation needs"):
+        await mount.write(rotation_period="1h")
