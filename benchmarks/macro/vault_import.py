@@ -1,6 +1,6 @@
 """Time `operator import` of KV v2 secrets with three versions each, from OpenBao to a Strongroom dev server.
 
-The time includes the command's start and its final comparison, which reads every version from both servers.
+The time includes the command's start and its final comparison, which covers the data of every version.
 """
 
 import argparse

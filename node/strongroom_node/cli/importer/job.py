@@ -27,6 +27,7 @@ class ImportJob:
         self._cluster_ids = cluster_ids
         self._support = support
         self._changes: Counter[tuple[str, Status]] = Counter()
+        self._copied_digests: dict[tuple[str, int, int], bytes] = {}
         self._failures: dict[str, Outcome] = {}
 
     @classmethod
@@ -83,9 +84,7 @@ class ImportJob:
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
             if await server.identify() != cluster_id:
                 raise ImportFailed(f"{server.address} now leads to another cluster than the {server.role}")
-        migration, current = (
-            Migration(self._source, self._target, self._support),
-            Round(self.state, mode, self.show_progress),
-        )
+        migration = Migration(self._source, self._target, self._support, self._copied_digests)
+        current = Round(self.state, mode, self.show_progress)
         await run_round(migration, current)
         return migration, current

@@ -85,6 +85,10 @@ def build_wanted_history(source: Body, target: Body | None, now: int) -> Body:
     return {**source, "versions": versions}
 
 
+def _digest_data(response: Body | None) -> bytes:
+    return hashlib.sha256(encode_canonical(response and (response["data"] or {}))).digest()
+
+
 def _get_time() -> int:
     return (datetime.now(UTC) - _EPOCH) // _MICROSECOND
 
@@ -173,13 +177,18 @@ class VersionedSecrets(UnversionedSecrets):
         response = await self.migration.source.read(f"{self._mount}data/{name}", {"version": str(number)})
         if response is None or parse_micros(response["metadata"]["created_time"]) != version["created"]:
             raise ItemFailed(f"version {number} changed on the source while it was copied; run the import again")
+        self.migration.copied_digests[self.locate(name), number, version["created"]] = _digest_data(response)
         return write_json(response["data"] or {})
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
-        """Read the data of every readable version."""
-        values, now = [], _get_time()
+        """Return the digest of every readable version. One that was just copied is not read from the source again."""
+        digests, now = [], _get_time()
+        cached = self.migration.copied_digests if server is self.migration.source else {}
         for number, version in index_versions(source["history"]).items():
-            if not (version["destroyed"] or _is_deleted(version, now)):
-                response = await server.read(f"{self._mount}data/{name}", {"version": str(number)})
-                values.append(response and (response["data"] or {}))
-        return values
+            if version["destroyed"] or _is_deleted(version, now):
+                continue
+            digest = cached.get((self.locate(name), number, version["created"]))
+            if digest is None:
+                digest = _digest_data(await server.read(f"{self._mount}data/{name}", {"version": str(number)}))
+            digests.append(digest)
+        return digests
