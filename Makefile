@@ -212,6 +212,10 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft and on PostgreSQL
 	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
 
+.PHONY: import-full
+import-full: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes
+	@STRONGROOM_IMPORT_SECRETS=500 $(BIN)/pytest -rs -k three_kills $(ARGS) tests/compat/test_import.py
+
 .PHONY: client-cluster
 client-cluster: $(READY) ## Test the Python client on three nodes with TLS: failover, and a thousand watchers
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/client/test_cluster.py

@@ -14,7 +14,7 @@ class TestVault(ImportSuite):
             yield api
 
     def test_types_that_only_vault_has_are_copied_or_reported(self, source, target, tmp_path):
-        for method in ("github", "ldap", "radius"):
+        for method in ("github", "ldap", "okta", "radius"):
             source.post(f"sys/auth/{method}", type=method)
         source.post("auth/ldap/config", url="ldap://127.0.0.1:1", binddn="cn=x", bindpass=MARKED, userdn="ou=people")
         source.post("auth/ldap/groups/eng", policies="a,b")
@@ -23,6 +23,16 @@ class TestVault(ImportSuite):
         source.post("auth/radius/users/bob", policies="a")
         source.post("auth/github/config", organization="acme", organization_id=7, base_url="http://127.0.0.1:1/")
         source.post("auth/github/map/teams/eng", value="a,b")
+        source.post("auth/okta/users/bob", groups="eng", policies="a")
+        source.post("auth/okta/groups/eng", policies="a,b")
+        source.post("sys/mounts/consul", type="consul")
+        source.post("consul/config/access", address="127.0.0.1:1", token=MARKED)
+        source.post("consul/roles/app", consul_policies="a", service_identities="web:dc1", ttl="1h")
+        for engine in ("kubernetes", "ldap"):
+            source.post(f"sys/mounts/{engine}", type=engine)
+        source.post("kubernetes/roles/app", allowed_kubernetes_namespaces="a", service_account_name="app")
+        ldif = "dn: cn={{.Username}},dc=example\nchangetype: delete\n"
+        source.post("ldap/role/app", creation_ldif=ldif, deletion_ldif=ldif, default_ttl="1h")
         source.post("sys/mounts/terraform", type="terraform")
         source.post("sys/mounts/rabbitmq", type="rabbitmq")
         source.post("rabbitmq/roles/app", tags="management", vhosts='{"/": {"write": ".*", "read": ".*"}}')
@@ -38,3 +48,5 @@ class TestVault(ImportSuite):
         assert "does not return secret" in list_paths(report, "omitted")["auth/radius/config"]
         assert target.get("auth/ldap/config")["userdn"] == "ou=people"
         assert not [entry for entry in report["omitted"] if "does not have" in entry["reason"]]
+        for path in ("auth/okta/groups/eng", "consul/roles/app"):
+            assert target.get(path) is not None

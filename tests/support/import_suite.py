@@ -242,9 +242,9 @@ def change_secret(api, chance, count):
 
 
 class ImportSuite:
-    """`secret_count` is the size of the test with interruptions."""
+    """`secret_count` is the size of the test with interruptions; `make import-full` raises it."""
 
-    secret_count = int(os.environ.get("STRONGROOM_IMPORT_SECRETS", "500"))
+    secret_count = int(os.environ.get("STRONGROOM_IMPORT_SECRETS", "100"))
 
     @pytest.fixture
     def target(self):
