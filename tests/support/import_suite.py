@@ -296,7 +296,9 @@ class ImportSuite:
     def check_auth(self, source, target, entity):
         with pytest.raises(APIError, match="invalid username or password"):
             target.post("auth/userpass/login/ann", password=MARKED)
+        assert target.get("auth/userpass/users/ann")["password_set"] is False
         target.post("auth/userpass/users/ann/password", password="new")
+        assert "password_set" not in target.get("auth/userpass/users/ann")
         login = target.post("auth/userpass/login/ann", password="new")["auth"]
         assert (login["entity_id"], login["lease_duration"], login["identity_policies"]) == (entity, 600, ["nested"])
         assert API(target.address, login["client_token"]).get(f"secret/data/home/{entity}/ann")["data"] == {"k": MARKED}

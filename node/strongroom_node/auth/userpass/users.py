@@ -1,11 +1,17 @@
 """Create, read and update users."""
 
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
-from strongroom_node.auth.userpass.passwords import PasswordInvalid, hash_password, validate_hash, validate_password
+from strongroom_node.auth.userpass.passwords import (
+    DUMMY_HASH,
+    PasswordInvalid,
+    hash_password,
+    validate_hash,
+    validate_password,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Name, Text
 from strongroom_node.sdk.path import Path
@@ -63,6 +69,11 @@ async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> by
     return None
 
 
+def _describe_user(user: User) -> dict[str, Any]:
+    """Describe a user, and mark one that `operator import` created and that has no password yet."""
+    return user.token.describe() | ({"password_set": False} if user.password_hash == DUMMY_HASH else {})
+
+
 def _require_user(user: User | None) -> User:
     if user is None:
         raise BadRequest("username does not exist")
@@ -89,7 +100,7 @@ PATHS = (
             **TOKEN_FIELDS,
             **{name: REPLACED_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "bound_cidrs")},
         },
-        describe=lambda user: user.token.describe(),
+        describe=_describe_user,
         write=write,
         has_create=True,
         help="Manage users that may log in.",

@@ -147,6 +147,12 @@ class AppRoles(Settings):
 class UserpassUsers(Settings):
     """Userpass users. A new one has no password; a password that was set on the target stays."""
 
+    async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
+        user = await server.read(self.folder + name)
+        if user is not None:
+            user.pop("password_set", None)  # setting the password must not count as an edit on the target
+        return user
+
     def _complete_body(self, body: Body, _source: Body, target: Body | None) -> Body:
         return body if target is not None else {**body, "password_hash": NO_PASSWORD_HASH}
 
