@@ -53,6 +53,10 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "roles/{name}": {"db_name": "pg", "creation_statements": ["CREATE ROLE a, b"], "default_ttl": 60},
         "static-roles/{name}": "its user has to be there",
     },
+    "gcp": {
+        "config": {"iam_alias": "unique_id", "gce_metadata": ["zone"], "custom_endpoint": {"iam": "https://iam.test"}},
+        "role/{name}": {"type": "gce", "bound_projects": ["shop"], "bound_labels": {"tier": "web"}},
+    },
     "github": {
         "config": {"organization": "acme", "organization_id": 7, "token_ttl": 60},
         "map/teams/{key}": {"value": "dev,ops"},

@@ -34,6 +34,7 @@ ITEMS = {
     "auth/aws": ("role", {"resolve_aws_unique_ids": False, "bound_iam_principal_arn": ARN}),
     "auth/azure": ("role", {"bound_group_ids": "team"}),
     "auth/cert": ("certs", {"certificate": PEM, "token_policies": "team"}),
+    "auth/gcp": ("role", {"type": "gce", "bound_projects": "shop"}),
     "auth/github": ("map/teams", {"value": "team"}),
     "auth/jwt": ("role", {"role_type": "jwt", "bound_audiences": "app", "user_claim": "email"}),
     "auth/kubernetes": ("role", {"bound_service_account_names": "app", "bound_service_account_namespaces": "shop"}),

@@ -3,6 +3,7 @@
 from strongroom_client.auth.approle_login import approle
 from strongroom_client.auth.aws_login import aws
 from strongroom_client.auth.azure_login import azure
+from strongroom_client.auth.gcp_login import gcp
 from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import cert, github, jwt, kubernetes, ldap, radius, token, token_file, userpass
 
@@ -12,6 +13,7 @@ __all__ = [
     "aws",
     "azure",
     "cert",
+    "gcp",
     "github",
     "jwt",
     "kubernetes",

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from strongroom_client import auth
+from strongroom_client.auth.gcp_login import JWT_TTL_SECONDS_DEFAULT
 from strongroom_client.settings import Settings
 from strongroom_node.agent.config.schema import MethodConfig, VaultConfig
 
@@ -38,6 +39,12 @@ def _build_azure(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
     return auth.azure(config["role"], config["resource"], mount=mount, **selectors)
 
 
+def _build_gcp(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
+    options = {name: config[name] for name in ("type", "service_account", "credentials")}
+    seconds = config["jwt_exp"] * 60 or JWT_TTL_SECONDS_DEFAULT
+    return auth.gcp(config["role"], mount=mount, jwt_ttl_seconds=seconds, **options)
+
+
 def _build_jwt(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
     return auth.jwt(
         config["role"],
@@ -62,6 +69,7 @@ _BUILDERS: Final[Mapping[str, _Builder]] = {
     "aws": _build_aws,
     "azure": _build_azure,
     "cert": lambda config, mount: auth.cert(config["name"], mount=mount, reload=config["reload"]),
+    "gcp": _build_gcp,
     "github": lambda config, mount: auth.github(token_file=config["token_file_path"], mount=mount),
     "jwt": _build_jwt,
     "kubernetes": lambda config, mount: auth.kubernetes(config["role"], token_file=config["token_path"], mount=mount),

@@ -11,6 +11,7 @@ BUILTIN: Final[dict[str, str]] = {
     "aws": "strongroom_node.auth.aws",
     "azure": "strongroom_node.auth.azure",
     "cert": "strongroom_node.auth.cert",
+    "gcp": "strongroom_node.auth.gcp",
     "github": "strongroom_node.auth.github",
     "jwt": "strongroom_node.auth.jwt",
     "kubernetes": "strongroom_node.auth.kubernetes",

@@ -21,6 +21,7 @@ from support.cluster import PATIENT, SHAMIR, Cluster, Node, running_cluster
 from support.conda import find_program
 from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.fake_github import running_github
+from support.gcp import FakeGCP
 from support.mariadb import running_mariadb
 from support.postgres import running_postgres
 from support.terraform import Terraform
@@ -177,6 +178,13 @@ def ldap_variable(slapd):
 def rabbitmq_variable():
     with fake_rabbitmq.running_rabbitmq() as broker:
         yield broker.connection
+
+
+@pytest.fixture
+def gcp_key_variable():
+    """A service account's key file. The configurations only store it, and the servers are offline."""
+    iam = FakeGCP().iam
+    return iam.add_key(iam.add_account("terraform")).file
 
 
 @pytest.fixture

@@ -25,7 +25,7 @@ MISSING_ENGINES = {
     "nomad": ["nomad_*"],
     "terraform": ["terraform_*"],
 }
-MISSING_AUTH_METHODS = {name: [f"{name}_auth_*"] for name in ("alicloud", "cf", "gcp", "oci")}
+MISSING_AUTH_METHODS = {name: [f"{name}_auth_*"] for name in ("alicloud", "cf", "oci")}
 
 EXCLUSIONS = {
     "Strongroom lacks the engine": [pattern for patterns in MISSING_ENGINES.values() for pattern in patterns],

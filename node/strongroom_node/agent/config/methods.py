@@ -66,6 +66,14 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "reload": _FALSE,
         "reload_period": _PERIOD,
     },
+    "gcp": {
+        "type": _TEXT,
+        "role": _REQUIRED,
+        "credentials": _TEXT,
+        "service_account": _TEXT,
+        "jwt_exp": MethodSetting(values.read_integer, 0),
+        "project": _IGNORED,
+    },
     "github": {"token_file_path": _REQUIRED},
     "jwt": {
         "path": _REQUIRED,
@@ -81,7 +89,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
     "userpass": _PASSWORD,
 }
 
-_NOT_IN_SERVER: Final = frozenset({"alicloud", "cf", "gcp", "kerberos", "oci", "pcf"})
+_NOT_IN_SERVER: Final = frozenset({"alicloud", "cf", "kerberos", "oci", "pcf"})
 
 
 def explain_unsupported(method_type: str) -> str:

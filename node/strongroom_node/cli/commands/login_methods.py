@@ -7,9 +7,11 @@ from typing import Final, NamedTuple
 from strongroom_client.auth import requests
 from strongroom_client.auth.aws_login import build_aws_login, find_aws_keys
 from strongroom_client.auth.azure_login import RESOURCE_DEFAULT, RESOURCE_FIELDS, AzureTokenSource, build_azure_login
+from strongroom_client.auth.gcp_login import GCPLoginSettings, fetch_gcp_jwt
 from strongroom_client.auth.requests import LoginRequest, convert_token_lookup
 from strongroom_client.aws_signature import AWSKeys
-from strongroom_client.errors import APIError, CredentialsUnavailable
+from strongroom_client.durations import SECOND, parse_duration
+from strongroom_client.errors import APIError, CredentialsUnavailable, SettingsInvalid
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands import login_okta
@@ -118,6 +120,21 @@ def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> Res
     return _send(client, request)
 
 
+def _log_in_with_gcp(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
+    values, role = credentials.values, credentials.require("role")
+    try:
+        seconds = parse_duration(values.get("jwt_exp") or "15m") / SECOND
+    except ValueError:
+        raise LoginFailed("jwt_exp must be a duration, such as 15m") from None
+    settings = GCPLoginSettings(role, "", values.get("service_account", ""), values.get("credentials", ""), seconds)
+    try:
+        settings.validate()
+        jwt = values.get("jwt") or fetch_gcp_jwt(settings, time.time())
+    except (CredentialsUnavailable, SettingsInvalid) as error:
+        raise LoginFailed(str(error)) from error
+    return _send(client, requests.build_jwt_login(credentials.path, jwt, role))
+
+
 def _log_in_with_oidc(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     from strongroom_node.cli.commands.login_oidc import authenticate  # only this method needs a listener
 
@@ -222,6 +239,34 @@ Configuration:
   subscription_id=<string>, resource_group_name=<string>, vm_name=<string>,
   vmss_name=<string>, resource_id=<string>
       The identity's resource. Without these and jwt, this virtual machine.""",
+    ),
+    "gcp": Method(
+        _log_in_with_gcp,
+        """Usage: {program} login -method={type} [CONFIG K=V...]
+
+  Logs in as a GCP service account, for which Google signs a JWT. Without an
+  account, credentials or GOOGLE_APPLICATION_CREDENTIALS, it logs in as this
+  Compute Engine instance.
+
+      $ {program} login -method={type} role=deploy credentials=@key.json
+
+Configuration:
+
+  role=<string>
+      The role to use.
+
+  credentials=<string>
+      A service account's JSON key; Application Default Credentials by default.
+
+  service_account=<string>
+      The account to log in as; by default, that of the credentials. They need
+      iam.serviceAccounts.signJwt on it.
+
+  jwt_exp=<duration>
+      The lifetime of the JWT; 15m by default.
+
+  jwt=<string>
+      A signed JWT to send instead.""",
     ),
     "cert": Method(
         _log_in_with_cert,

@@ -31,14 +31,15 @@ ACCOUNT_DOMAIN: Final = ".iam.gserviceaccount.com"
 
 
 class AccountName(NamedTuple):
-    """A service account's project, and its email or unique ID."""
+    """A service account's project, and its email or unique ID. `api_url` is the URL of the IAM API."""
 
     project: str
     email: str
+    api_url: str = IAM
 
-    def build_url(self, *segments: str, base: str = IAM) -> str:
+    def build_url(self, *segments: str) -> str:
         """Build the URL of the account, or of something below it."""
-        return build_api_url(base, "projects", self.project, "serviceAccounts", self.email, *segments)
+        return build_api_url(self.api_url, "projects", self.project, "serviceAccounts", self.email, *segments)
 
 
 class ServiceAccount(msgspec.Struct, frozen=True, rename="camel"):
@@ -71,12 +72,12 @@ class KeyResource(msgspec.Struct, frozen=True, rename="camel"):
         return f"<KeyResource {self.name}>"
 
 
-def locate_account(email: str, default_project: str = "") -> AccountName:
+def locate_account(email: str, default_project: str = "", api_url: str = IAM) -> AccountName:
     """Return an account's name, with the project from its email. Default accounts and unique IDs contain none."""
     domain = email.partition("@")[2]
     project = domain.removesuffix(ACCOUNT_DOMAIN)
     is_named = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
-    return AccountName(project if is_named else default_project or ANY_PROJECT, email)
+    return AccountName(project if is_named else default_project or ANY_PROJECT, email, api_url)
 
 
 def is_not_found(error: CloudError) -> bool:
@@ -84,9 +85,9 @@ def is_not_found(error: CloudError) -> bool:
     return error.status == 404
 
 
-async def fetch_account(gcp: GCPClient, account: AccountName, *, base: str = IAM) -> ServiceAccount:
+async def fetch_account(gcp: GCPClient, account: AccountName) -> ServiceAccount:
     """Read a service account. Raises CloudError."""
-    response = await gcp.call("GET", account.build_url(base=base), operation=f"read the account {account.email}")
+    response = await gcp.call("GET", account.build_url(), operation=f"read the account {account.email}")
     return convert_response(response, ServiceAccount)
 
 

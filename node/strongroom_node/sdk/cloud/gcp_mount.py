@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.sdk import root_rotation, root_schedule
 from strongroom_node.sdk.cloud import gcp_iam
-from strongroom_node.sdk.cloud.gcp import KEY_FILE_CHARACTERS_MAX, GCPClient, ServiceAccountKey, parse_key_file
+from strongroom_node.sdk.cloud.gcp import IAM, KEY_FILE_CHARACTERS_MAX, GCPClient, ServiceAccountKey, parse_key_file
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
@@ -79,6 +79,15 @@ class GCPMount(Engine):
         config: GCPConfig | None = self.config_records.get(self.view)
         return RootSchedule() if config is None else config.schedule
 
+    @property
+    def iam_url(self) -> str:
+        """Return the URL of the IAM API."""
+        return IAM
+
+    def locate_account(self, email: str, default_project: str = "") -> gcp_iam.AccountName:
+        """Return an account's name at this mount's endpoint; see `gcp_iam.locate_account`."""
+        return gcp_iam.locate_account(email, default_project, self.iam_url)
+
     async def write_config(self, request: Request, default: Config, update: Callable[[Config], Config]) -> None:
         """Store the request's `CREDENTIAL_FIELDS`, and the result of `update`. `credentials=""` removes the key."""
         text = request.get("credentials", "")
@@ -128,7 +137,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
             raise BadRequest("configuration does not have credentials: only a key that was set in config is rotated")
         await self.system.require_active()
         try:
-            created = await gcp_iam.create_key(self._gcp, _locate_owner(old_key))
+            created = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
             hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if error.code == "FAILED_PRECONDITION" else ""
             raise BadRequest(f"{error}{hint}") from None
@@ -149,7 +158,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
 
     async def has_new_key(self, change: GCPKeyChange) -> bool:
         """Read the new key. It may be invisible for over a minute, so wait before giving it up."""
-        url = _locate_owner(change.key).build_url("keys", change.key.private_key_id)
+        url = self._locate_owner(change.key).build_url("keys", change.key.private_key_id)
         try:
             await self._gcp.rest.retry_until_consistent(
                 lambda: self._gcp.call("GET", url, operation="read the new root key"), is_pending=gcp_iam.is_not_found
@@ -174,14 +183,13 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         tokens = None if is_same_account else self._gcp.create_token_cache(change.key)
         key_id = change.old_key_id if key is RootKey.OLD else change.key.private_key_id
         try:
-            await gcp_iam.delete_key(self._gcp, _locate_owner(change.key), key_id, tokens=tokens)
+            await gcp_iam.delete_key(self._gcp, self._locate_owner(change.key), key_id, tokens=tokens)
         except SystemRejected:
             if is_same_account or key is RootKey.OLD:  # otherwise the rejection shows that the key is gone
                 raise
 
-
-def _locate_owner(key: ServiceAccountKey) -> gcp_iam.AccountName:
-    return gcp_iam.locate_account(key.client_email, key.project_id)
+    def _locate_owner(self, key: ServiceAccountKey) -> gcp_iam.AccountName:
+        return self._mount.locate_account(key.client_email, key.project_id)
 
 
 async def _rotate_root(mount: GCPMount, _request: Request) -> Response | None:

@@ -11,7 +11,7 @@ import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from joserfc import jws
 from joserfc.errors import JoseError, UnsupportedAlgorithmError
-from joserfc.jwk import ECKey, Key, OKPKey, RSAKey, import_key
+from joserfc.jwk import ECKey, Key, KeyParameters, OKPKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
 from strongroom_node.sdk.certificates import read_public_key
@@ -69,6 +69,10 @@ class SignedToken:
         registry = _Registry(algorithms=names, strict_check_header=False)
         if not any(self._is_signed_by(key, registry) for key in keys):
             return None
+        return self.read_unverified_claims()
+
+    def read_unverified_claims(self) -> dict[str, Any]:
+        """Return the claims without verifying the signature, for example to find the key. Raises BadRequest."""
         try:
             return msgspec.json.decode(self._parts.payload, type=dict[str, Any])
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
@@ -87,15 +91,16 @@ class SignedToken:
             return False
 
 
-def load_pem_key(text: str) -> Key:
+def load_pem_key(text: str, key_id: str = "") -> Key:
     """Load a signing key from a PEM public key or certificate. Raise ValueError if it is unsupported."""
     public = read_public_key(text)
+    parameters: KeyParameters | None = {"kid": key_id} if key_id else None
     if isinstance(public, rsa.RSAPublicKey) and public.key_size >= RSA_BITS_MIN:
-        return RSAKey.import_key(public)
+        return RSAKey.import_key(public, parameters)
     if isinstance(public, ec.EllipticCurvePublicKey):
-        return ECKey.import_key(public)
+        return ECKey.import_key(public, parameters)
     if isinstance(public, ed25519.Ed25519PublicKey):
-        return OKPKey.import_key(public)
+        return OKPKey.import_key(public, parameters)
     raise ValueError("not a supported signing key")
 
 

@@ -82,6 +82,14 @@ auth/cert/config get=cert-read-configuration post=cert-configure
 auth/cert/crls get=cert-list-crls
 auth/cert/crls/{} delete=cert-delete-crl get=cert-read-crl post=cert-write-crl
 auth/cert/login post=cert-login
+auth/gcp/config get=google-cloud-read-auth-configuration post=google-cloud-configure-auth
+auth/gcp/config/rotate-root post=google-cloud-rotate-root-credentials
+auth/gcp/login post=google-cloud-login
+auth/gcp/role get=google-cloud-list-roles
+auth/gcp/role/{} delete=google-cloud-delete-role get=google-cloud-read-role post=google-cloud-write-role
+auth/gcp/role/{}/labels post=google-cloud-edit-labels-for-role
+auth/gcp/role/{}/service-accounts post=google-cloud-edit-service-accounts-for-role
+auth/gcp/roles get=google-cloud-list-roles2
 auth/github/config get=github-read-configuration post=github-configure
 auth/github/login post=github-login
 auth/github/map/teams get=github-list-teams

@@ -31,6 +31,7 @@ const METHODS = {
 	cert: ["TLS certificate", "Clients with a certificate."],
 	aws: ["AWS", "IAM principals and EC2 instances."],
 	azure: ["Azure", "Managed identities."],
+	gcp: ["GCP", "Service accounts and instances."],
 	github: ["GitHub", "Members of an organization."],
 	okta: ["Okta", "Users of an Okta organization."],
 	radius: ["RADIUS", "Users of a RADIUS server."],

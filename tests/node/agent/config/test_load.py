@@ -27,7 +27,7 @@ def test_an_invalid_configuration_is_rejected_with_its_location(load, text, reas
     assert "0.hcl:" in error or not text
 
 
-@pytest.mark.parametrize("method", ["oidc", "gcp", "oci", "kerberos"])
+@pytest.mark.parametrize("method", ["oidc", "oci", "kerberos"])
 def test_an_unsupported_method_is_rejected_by_name(load, method):
     (error,) = load(f'auto_auth {{ method "{method}" {{}} }}').errors
     assert f'"{method}"' in error

@@ -1,0 +1,20 @@
+"""The GCP auth method: service accounts and Compute Engine instances log in with a JWT."""
+
+from strongroom_node.auth.gcp import config, login, roles
+from strongroom_node.auth.gcp.engine import GCPAuthEngine
+from strongroom_node.sdk.cloud import gcp_mount
+from strongroom_node.sdk.engine import EngineType
+
+ENGINE = EngineType(
+    name="gcp",
+    summary="Authenticates GCP service accounts and Compute Engine instances.",
+    make=GCPAuthEngine,
+    paths=(*config.PATHS, gcp_mount.ROTATE_ROOT, *roles.PATHS, *login.PATHS),
+    tasks=gcp_mount.TASKS,
+    is_auth=True,
+    login_path="login",
+    role_of_login=login.resolve_login_role,
+    renew_login=login.renew,
+    help="The caller presents a JWT that its service account signed (roles of type iam), or the identity token of "
+    "its instance (type gce). The method then looks up the account or instance in GCP.",
+)

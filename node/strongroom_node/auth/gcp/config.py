@@ -1,0 +1,82 @@
+"""The configuration of a gcp mount: credentials, endpoints and identity aliases."""
+
+from functools import partial
+from typing import Any, Final
+
+from strongroom_node.auth.gcp.engine import GCPAuthEngine
+from strongroom_node.auth.gcp.records import CONFIG, ENDPOINTS, GCE_METADATA, IAM_METADATA, ROLE_ID, Config
+from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Ignored, KeyValue, StringList, Text
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.web import parse_base_url
+
+_ALIASES: Final = {"iam_alias": (ROLE_ID, "unique_id"), "gce_alias": (ROLE_ID, "instance_id")}
+_METADATA: Final = {"iam_metadata": IAM_METADATA, "gce_metadata": GCE_METADATA}
+_KEY_FIELDS: Final = {
+    "client_email": Text("Service account of the configured key."),
+    "client_id": Text("Unique ID of that account."),
+    "private_key_id": Text("ID of the configured key."),
+    "project_id": Text("Project of that account."),
+}
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    """Return the configuration without the private key."""
+    data = {name: getattr(config, name) for name in (*_ALIASES, *_METADATA)}
+    data |= {name: value for name in _KEY_FIELDS if (value := getattr(config.credentials, name, ""))}
+    if config.custom_endpoint:
+        data["custom_endpoint"] = config.custom_endpoint
+    return data | config.schedule.describe()
+
+
+def _merge_endpoints(before: dict[str, str], changes: dict[str, str]) -> dict[str, str]:
+    """Return the endpoints with the changes applied; an empty URL restores the default. Raises BadRequest."""
+    for service, url in changes.items():
+        if service not in ENDPOINTS:
+            raise BadRequest(f'invalid custom endpoint type "{service[:64]}": use one of {", ".join(ENDPOINTS)}')
+        try:
+            parse_base_url(url or ENDPOINTS[service])
+        except ValueError:
+            raise BadRequest(f"custom_endpoint {service} must be a URL such as {ENDPOINTS[service]}") from None
+    return {service: url for service, url in (before | changes).items() if url}
+
+
+def _update_config(request: Request, before: Config) -> Config:
+    """Apply the request's fields. The value `default` resets a metadata list. Raises BadRequest."""
+    defaults: dict[str, Any] = {name: names for name, names in _METADATA.items() if request.get(name) == ["default"]}
+    defaults |= {name: ROLE_ID for name in _ALIASES if request.get(name) == ""}
+    endpoints = _merge_endpoints(before.custom_endpoint, request.get("custom_endpoint", {}))
+    config = apply_request_fields(before, request, custom_endpoint=endpoints, **defaults)
+    for name, choices in _ALIASES.items():
+        if getattr(config, name) not in choices:
+            raise BadRequest(f"invalid {name}: must be one of {', '.join(choices)}")
+    for name, names in _METADATA.items():
+        if not set(getattr(config, name)).issubset(names):
+            raise BadRequest(f"{name} contains an unavailable field, please select from {', '.join(names)}")
+    return config
+
+
+async def _write_config(engine: GCPAuthEngine, request: Request) -> Response | None:
+    await engine.write_config(request, Config(), partial(_update_config, request))
+    return None
+
+
+PATHS = CONFIG.paths(
+    "config",
+    fields={
+        **CREDENTIAL_FIELDS,
+        "iam_alias": Text("Source of the alias name for iam roles: role_id or unique_id."),
+        "gce_alias": Text("Source of the alias name for gce roles: role_id or instance_id."),
+        "iam_metadata": StringList("Metadata fields for the tokens and aliases of iam roles."),
+        "gce_metadata": StringList("Metadata fields for the tokens and aliases of gce roles."),
+        "custom_endpoint": KeyValue("URLs that replace Google's endpoints, by service: api, iam, crm or compute."),
+        "google_certs_endpoint": Ignored("use custom_endpoint.", deprecated=True),
+    },
+    describe=_describe_config,
+    answer=_KEY_FIELDS,
+    write=_write_config,
+    help="Configure the credentials for calls to GCP, and identity aliases.",
+)

@@ -1,0 +1,80 @@
+"""The configuration and the roles of a gcp mount."""
+
+import pytest
+from support.mounted import Clock, Mounted, a_mount, open_memory
+
+from strongroom_node.auth.gcp import ENGINE
+from strongroom_node.sdk.errors import BadRequest
+
+IAM = {"type": "iam", "bound_service_accounts": "a@p.iam.gserviceaccount.com"}
+GCE = {"type": "gce", "bound_projects": "p"}
+
+
+@pytest.fixture
+async def mount():
+    store = await open_memory(clock := Clock())
+    yield Mounted(store, ENGINE, a_mount("gcp", is_auth=True), clock)
+    await store.close()
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "message"),
+    [
+        ("role/a", {}, "role type cannot be empty"),
+        ("role/a", {"type": "vm"}, "role type 'vm' is invalid"),
+        ("role/a", {"type": "iam"}, "must have at least one service account"),
+        ("role/a", IAM | {"bound_service_accounts": "*,a"}, "wildcard"),
+        ("role/a", IAM | {"max_jwt_exp": "61m"}, "more than 60 minutes"),
+        ("role/a", IAM | {"bound_zone": "z"}, "invalid args found for role of type iam: bound_zones"),
+        ("role/a", GCE | {"allow_gce_inference": False}, "type gce: allow_gce_inference"),
+        ("role/a", GCE | {"bound_instance_groups": "g"}, "region or zone information"),
+        ("role/a", GCE | {"bound_labels": "tier"}, "invalid labels"),
+        ("role/a", GCE | {"project_id": "q"}, "cannot specify both"),
+        ("role/a/labels", {"add": "a:b"}, "not found"),
+        ("role/a/service-accounts", {}, "at least one value"),
+        ("config", {"iam_alias": "email"}, "invalid iam_alias"),
+        ("config", {"gce_metadata": "region"}, "unavailable field"),
+        ("config", {"custom_endpoint": "kms=https://kms.test"}, "invalid custom endpoint type"),
+        ("config", {"custom_endpoint": "iam=iam.test"}, "must be a URL"),
+        ("config", {"credentials": "text"}, "JSON key file"),
+        ("config", {"identity_token_audience": "a"}, "identity_token_audience"),
+        ("config", {"rotation_policy": "a"}, "rotation_policy"),
+        ("config", {"rotation_period": "1h"}, "needs credentials"),
+        ("config", {"rotation_period": "1m"}, "600 seconds or more"),
+        ("config", {"rotation_schedule": "soon"}, "five fields"),
+        ("config", {"rotation_window": "1h"}, "needs a rotation_schedule"),
+        ("config/rotate-root", {}, "does not have credentials"),
+    ],
+)
+async def test_invalid_input_is_rejected_by_cause(mount, path, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", path, fields)
+
+
+async def test_accounts_and_labels_are_edited(mount):
+    await mount.request("update", "role/iam", {"type": "iam", "service_accounts": "b,a", "project_id": "p"})
+    await mount.request("update", "role/iam/service-accounts", {"add": "c", "remove": "a"})
+    role = await mount.body("read", "role/iam")
+    assert (role["bound_service_accounts"], role["bound_projects"], role["max_jwt_exp"]) == (["b", "c"], ["p"], 900)
+    await mount.request("update", "role/gce", GCE | {"bound_labels": "a:1,b:2"})
+    await mount.request("update", "role/gce/labels", {"add": "c:", "remove": "a"})
+    assert (await mount.body("read", "role/gce"))["bound_labels"] == {"b": "2", "c": ""}
+    for path, fields, message in (
+        ("role/iam/service-accounts", {"remove": "b,c"}, "at least one service account"),
+        ("role/iam/labels", {"add": "a:b"}, "expected role type: 'gce'"),
+        ("role/iam", {"type": "gce"}, "cannot be changed"),
+    ):
+        with pytest.raises(BadRequest, match=message):
+            await mount.request("update", path, fields)
+    assert (await mount.body("list", "roles"))["keys"] == ["gce", "iam"]
+
+
+async def test_a_role_that_any_project_could_use_gets_a_warning(mount):
+    assert "set bound_projects" in (await mount.request("update", "role/a", {"type": "gce"})).warnings[0]
+    assert await mount.request("update", "role/a", GCE) is None
+
+
+async def test_endpoints_are_merged_and_an_empty_one_is_removed(mount):
+    await mount.request("update", "config", {"custom_endpoint": {"iam": "https://a.test", "crm": "https://b.test"}})
+    await mount.request("update", "config", {"custom_endpoint": {"iam": ""}})
+    assert (await mount.body("read", "config"))["custom_endpoint"] == {"crm": "https://b.test"}

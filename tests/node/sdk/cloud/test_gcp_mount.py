@@ -1,0 +1,99 @@
+"""Root rotation of the mounts that call GCP, on request and on a schedule."""
+
+import itertools
+from contextlib import suppress
+
+import pytest
+from support.gcp.mounts import KEY_ADMIN, run_due_work, running_gcp_node
+
+from strongroom_node.sdk.errors import SystemUnreachable
+
+pytestmark = pytest.mark.integration
+
+CONFIG = "auth/gcp/config"
+
+
+@pytest.fixture
+def account(gcp):
+    return gcp.iam.add_account("strongroom", KEY_ADMIN)
+
+
+@pytest.fixture
+async def node(gcp, account):
+    async with running_gcp_node(gcp) as node:
+        await node.ask("update", "sys/auth/gcp", type="gcp")
+        await node.ask("update", CONFIG, credentials=gcp.iam.add_key(account).file)
+        yield node
+
+
+async def read_key_id(node):
+    return (await node.ask("read", CONFIG)).data["private_key_id"]
+
+
+async def test_the_old_key_is_deleted_ten_minutes_after_the_switch(node, gcp, account):
+    foreign, old = gcp.iam.add_key(account).id, await read_key_id(node)
+    new = (await node.ask("update", f"{CONFIG}/rotate-root")).data["private_key_id"]
+    assert await read_key_id(node) == new
+    await run_due_work(node, 540)
+    assert set(account.keys) == {foreign, old, new}
+    await run_due_work(node, 60)
+    assert set(account.keys) == {foreign, new}
+
+
+async def test_the_switch_waits_until_gcp_accepts_the_key(node, gcp, account):
+    gcp.lag_seconds, gcp.throttle_every, old = 60, 3, await read_key_id(node)
+    response = await node.ask("update", f"{CONFIG}/rotate-root")
+    assert "does not accept the new key yet" in response.warnings[0]
+    assert await read_key_id(node) == old
+    await run_due_work(node, 900)
+    assert list(account.keys) == [await read_key_id(node)] == [response.data["private_key_id"]]
+
+
+async def test_the_mount_works_after_an_interruption_at_each_call(node, gcp, account):
+    calls = ["login", "creation", "trial of the new key", "login with the new key", "deletion"]
+    for call, is_after in itertools.product(calls, (False, True)):
+        node.time += 3600  # the cached token expires
+        old, fault = await read_key_id(node), gcp.inject(is_after=is_after, skip=calls.index(call))
+        with suppress(SystemUnreachable):
+            await node.ask("update", f"{CONFIG}/rotate-root")
+        await run_due_work(node, 780)
+        assert fault.hits
+        configured = await read_key_id(node)
+        assert (configured == old) == (call in {"login", "creation"}), call
+        lost_keys = account.keys.keys() - {configured}
+        assert len(lost_keys) == (call == "creation" and is_after), "only a key without a response may remain"
+        account.keys = {configured: account.keys[configured]}
+
+
+async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(node, gcp, account):
+    gcp.lag_seconds, old = 60, await read_key_id(node)
+    await node.ask("update", f"{CONFIG}/rotate-root")
+    other_key = gcp.iam.add_key(gcp.iam.add_account("other"))
+    await node.ask("update", CONFIG, credentials=other_key.file)
+    await run_due_work(node, 780)
+    assert (list(account.keys), await read_key_id(node)) == ([old], other_key.id)
+
+
+async def test_a_period_rotates_the_key_until_it_is_disabled(node, account):
+    first = await read_key_id(node)
+    await node.ask("update", CONFIG, rotation_period="30m")
+    await run_due_work(node, 1200)
+    await node.ask("update", CONFIG, iam_alias="unique_id")
+    assert await read_key_id(node) == first
+    await run_due_work(node, 600)
+    second = await read_key_id(node)
+    await node.ask("update", CONFIG, disable_automated_rotation=True)
+    await run_due_work(node, 3600)
+    assert list(account.keys) == [await read_key_id(node)] == [second] != [first]
+
+
+async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
+    first = await read_key_id(node)
+    await node.ask("update", CONFIG, rotation_schedule="0 0 * * *", rotation_window="1h")
+    midnight = node.time - node.time % 86400 + 86400
+    node.time = midnight + 3600
+    await run_due_work(node, 60)
+    assert await read_key_id(node) == first
+    node.time = midnight + 86400
+    await run_due_work(node, 60)
+    assert await read_key_id(node) != first
