@@ -10,9 +10,9 @@ from pathlib import Path
 from support.server import free_port
 
 from benchmarks.micro.case import Place, Work, case
-from strongroom_cluster.raft.certificates import generate_ca, issue_node_certificate
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 
 ROOT_KEY = bytes(range(32))
 VALUE = os.urandom(1024)

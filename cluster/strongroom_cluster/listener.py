@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from strongroom_cluster.raft.certificates import NodeCredentials, create_tls_context
-from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.tls.certificates import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.rejections import RejectionLog
 
 # Each handshake costs a signature, so more at once would let unauthenticated clients saturate the event loop. The
 # per-address limit stops one host from locking out the members. The total allows all members to dial at once.

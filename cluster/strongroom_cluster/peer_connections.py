@@ -15,10 +15,10 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.listener import ClusterListener, LinkFactory
-from strongroom_cluster.raft.certificates import NodeCredentials
-from strongroom_cluster.raft.rejections import RejectionLog
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
 from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
+from strongroom_cluster.tls.certificates import NodeCredentials
+from strongroom_cluster.tls.rejections import RejectionLog
 
 # How long requests in flight, in either direction, may take to finish when the connections are closed.
 GRACE_SECONDS: Final = 2.0

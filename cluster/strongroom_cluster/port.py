@@ -16,7 +16,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 

@@ -17,6 +17,15 @@ _CRC: Final = Struct(">I")
 HEADER_BYTES: Final = _FIELDS.size + _CRC.size
 OVERHEAD_BYTES: Final = HEADER_BYTES + 1
 
+# The first byte of a log entry is its kind. A new kind may be proposed only once `Members.format` shows that all
+# members support it.
+KIND_COMMAND: Final = 0
+KIND_NOOP: Final = 1  # the no-op entry that a new leader starts its term with
+KIND_MEMBERS: Final = 2
+KIND_RESTORE: Final = 3  # replaces the store with the staged state whose ID follows
+
+STAGE_ID_BYTES: Final = 16
+
 # Nonzero, because a torn record in a zero-filled file ends in a zero, while a corrupt one does not.
 END_MARK: Final = 0xA5
 

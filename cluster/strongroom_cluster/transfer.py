@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.raft.snapshot import ReadView
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file

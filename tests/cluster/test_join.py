@@ -22,8 +22,8 @@ from strongroom_cluster.join import (
     validate_address,
     validate_node_id,
 )
-from strongroom_cluster.raft.certificates import create_tls_context, generate_ca, issue_node_certificate
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
+from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
 from strongroom_storage.crypto.secret import SecretBytes
 
 KEY = SecretBytes(bytes(range(32)))

@@ -18,10 +18,10 @@ from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.join import JoinCandidate, JoinFailed, derive_join_key, solve_challenge
-from strongroom_cluster.raft.certificates import ClusterCA, issue_node_certificate
-from strongroom_cluster.raft.messages import KIND_COMMAND
 from strongroom_cluster.raft.restore.installation import RaftFileJournal
+from strongroom_cluster.record import KIND_COMMAND
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificate
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_node.ha.cluster import ECHO
 from strongroom_node.ha.cluster_ca import StoredCA

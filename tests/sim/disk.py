@@ -8,7 +8,7 @@ import msgpack
 from strongroom_cluster.errors import JournalFull
 from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, LogEnd
-from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_MEMBERS, KIND_RESTORE
+from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
 
 

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.join import JoinRejected, require_replaceable
+from strongroom_cluster.membership import MembershipChangeRejected
 from strongroom_cluster.raft.core import RaftCore
-from strongroom_cluster.raft.membership import MembershipChangeRejected
 
 if TYPE_CHECKING:
     from sim.world import SimNode, World

@@ -17,12 +17,12 @@ from sim.history import History, Operation, Violation
 from sim.replacement import Replacement
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.membership import Members, MembershipChangeRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import use_clock
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
-from strongroom_cluster.raft.membership import Members, MembershipChangeRejected
 from strongroom_cluster.raft.replication.log_matching import Corrections
 from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
 from strongroom_cluster.raft.timeouts import RaftTimings

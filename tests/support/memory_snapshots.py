@@ -3,8 +3,12 @@
 from collections.abc import Callable
 
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
+from strongroom_cluster.snapshots.stream import (
+    SNAPSHOT_WINDOW_BYTES,
+    SnapshotInvalid,
+    SnapshotParser,
+    SnapshotStreamReader,
+)
 from strongroom_storage.backends.inmem import InmemBackend
 
 

@@ -11,7 +11,7 @@ from support.raft_node import RaftNode, running_raft_node
 from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.unpack import read_archive_records
 from strongroom_cluster.archive.writer import ArchiveWriter
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier

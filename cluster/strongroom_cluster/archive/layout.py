@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import GENERATION_PREFIX, RESERVED
 

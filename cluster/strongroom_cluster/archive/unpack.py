@@ -14,8 +14,8 @@ from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.raft.restore.staging import SPARE_BYTES, StageDraft, StagingRejected, require_space
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser
+from strongroom_cluster.snapshots.staging import SPARE_BYTES, StageDraft, StagingRejected, require_space
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.frame import seal_frame
 from strongroom_storage.barrier.keyring import Keyring

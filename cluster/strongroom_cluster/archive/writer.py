@@ -8,8 +8,8 @@ from typing import Final
 
 from strongroom_cluster.archive import layout, tar
 from strongroom_cluster.archive.layout import ArchiveOrigin, RecordCount, SumsSealer
-from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.snapshot import ReadView, StreamSizeCounter, stream_snapshot
+from strongroom_cluster.membership import Members
+from strongroom_cluster.snapshots.stream import ReadView, StreamSizeCounter, stream_snapshot
 from strongroom_storage.entry import RESERVED
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with

@@ -10,7 +10,7 @@ import structlog
 from strongroom_cluster.database.decision import CopyPosition
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft.messages import KIND_COMMAND, KIND_NOOP
+from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.entry import RESERVED

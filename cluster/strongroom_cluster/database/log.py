@@ -16,9 +16,9 @@ from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
+from strongroom_cluster.membership import Members
+from strongroom_cluster.notifications import LogNotifier
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.notifications import LogNotifier
 from strongroom_cluster.stats import ObservationRing
 from strongroom_storage.errors import StoreFull
 

@@ -7,7 +7,7 @@ from strongroom_cluster.database.connector import DatabaseConnector
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.raft.restore.staging import StageDraft, StagingRejected, write_restore_metadata
+from strongroom_cluster.snapshots.staging import StageDraft, StagingRejected, write_restore_metadata
 from strongroom_storage.backend import Backend
 from strongroom_storage.backends.lmdb import LMDBBackend
 

@@ -13,7 +13,7 @@ import structlog
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
 from strongroom_cluster.database.local_copy import HISTORY_KEY
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, StoredSnapshot
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, stream_snapshot
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, stream_snapshot
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import APPLIED_KEY

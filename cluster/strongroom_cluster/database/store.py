@@ -19,9 +19,9 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHand
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.raft.certificates import NodeCredentials
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.store import StoreFiles
+from strongroom_cluster.tls.certificates import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError, StoreCorrupt

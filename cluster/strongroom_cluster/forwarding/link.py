@@ -14,7 +14,7 @@ from strongroom_cluster.forwarding.frames import (
     decode,
     encode,
 )
-from strongroom_cluster.raft.certificates import CertificateInvalid, identify_peer, is_trusted
+from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer, is_trusted
 
 # Negotiated with ALPN, so that several protocols and versions can share the cluster port.
 PROTOCOLS: Final = build_alpn_protocols("strongroom-forward")

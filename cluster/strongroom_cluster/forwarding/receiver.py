@@ -27,8 +27,8 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_cluster.raft.certificates import TLS_SHUTDOWN_SECONDS, NodeCredentials
-from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS, NodeCredentials
+from strongroom_cluster.tls.rejections import RejectionLog
 
 _log = structlog.get_logger("strongroom.forwarding")
 

@@ -5,11 +5,11 @@ from typing import Final
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.membership import Members, decode_members, find_common_format
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import DiskOutlook, assess_outlook
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.membership import Members, decode_members, find_common_format
 from strongroom_cluster.raft.replication.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 

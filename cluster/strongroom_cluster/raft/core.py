@@ -9,6 +9,7 @@ from typing import assert_never
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.membership import Members, encode_members, require_single_change
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
@@ -21,7 +22,6 @@ from strongroom_cluster.raft.entries import EntryPipeline
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.fail_stop import FailStop
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
-from strongroom_cluster.raft.membership import Members, encode_members, require_single_change
 from strongroom_cluster.raft.read_index.protocol import ReadIndexProtocol
 from strongroom_cluster.raft.read_index.queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.replication.follower import FollowerReplication
@@ -30,6 +30,7 @@ from strongroom_cluster.raft.replication.log_matching import DeferredAck
 from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
 from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft
+from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
 
 
 class RaftCore:
@@ -93,7 +94,7 @@ class RaftCore:
         """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
-        return self.entries.append(bytes([wire.KIND_COMMAND]) + command, settled)
+        return self.entries.append(bytes([KIND_COMMAND]) + command, settled)
 
     def change_members(self, members: Members, settled: RestoreCallback) -> int:
         """Append a configuration, which takes effect immediately.
@@ -106,7 +107,7 @@ class RaftCore:
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
             raise ProposalRejected("the leader must transfer leadership before it is removed")
-        index = self.entries.append(bytes([wire.KIND_MEMBERS]) + encode_members(members), settled)
+        index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), settled)
         self.configuration.adopt_latest()
         return index
 
@@ -138,7 +139,7 @@ class RaftCore:
         journal = self.journal
         if journal.last_index or self.raft.term:
             raise ProposalRejected("this node has a log already")
-        journal.add(bytes([wire.KIND_MEMBERS]) + encode_members(members), 1, 0)
+        journal.add(bytes([KIND_MEMBERS]) + encode_members(members), 1, 0)
         journal.write(journal.take_unwritten())
         journal.mark_written()
         if journal.is_full:

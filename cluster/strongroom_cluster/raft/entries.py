@@ -4,7 +4,6 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
@@ -14,6 +13,7 @@ from strongroom_cluster.raft.read_index.queues import FollowerReads
 from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft
+from strongroom_cluster.record import KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
 
 # Entries applied between two network polls, so that heartbeats are still sent during a long catch-up.
@@ -96,7 +96,7 @@ class EntryPipeline:
     def _apply_entry(self, index: int) -> int:
         """Apply an entry and return its term. Raises StoreFull without changing anything."""
         data, _, term = self._context.journal.entry_at(index)
-        is_restore = data[0] == wire.KIND_RESTORE
+        is_restore = data[0] == KIND_RESTORE
         if is_restore:
             self._restoration.before_apply()
         self._context.machine.apply(index, term, data[0], data[1:])
@@ -107,7 +107,7 @@ class EntryPipeline:
                 # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
                 # cluster before the next round.
                 self._followers.send_round()
-        elif data[0] == wire.KIND_MEMBERS:
+        elif data[0] == KIND_MEMBERS:
             self._configuration.end_quorum_recovery()
         return term
 

@@ -8,15 +8,15 @@ import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.membership import Members
+from strongroom_cluster.notifications import LogNotifier
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.space import RETRY_SECONDS
 from strongroom_cluster.raft.disk.writer import JournalWriter
-from strongroom_cluster.raft.membership import Members
 from strongroom_cluster.raft.messages import Message
-from strongroom_cluster.raft.notifications import LogNotifier
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
 from strongroom_cluster.raft.read_index.batcher import ReadIndexBatcher
 from strongroom_cluster.traces import FIRST_TAGGING_FORMAT

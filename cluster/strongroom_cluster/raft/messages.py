@@ -11,20 +11,13 @@ import msgspec
 from strongroom_cluster import formats
 from strongroom_cluster.command import COMMAND_BYTES_MAX
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE, STAGE_ID_BYTES
 
 # The largest entry plus its envelope. All other messages are far smaller.
 FRAME_BYTES_MAX: Final = COMMAND_BYTES_MAX + (64 << 10)
 ENTRIES_MAX: Final = 4096
 
-# The first byte of a log entry is its kind. A new kind may be proposed only once `Members.format` shows that all
-# members support it.
-KIND_COMMAND: Final = 0
-KIND_NOOP: Final = 1  # the no-op entry that a new leader starts its term with
-KIND_MEMBERS: Final = 2
-KIND_RESTORE: Final = 3  # replaces the store with the staged state whose ID follows
 _KINDS: Final = frozenset({KIND_COMMAND, KIND_NOOP, KIND_MEMBERS, KIND_RESTORE})
-
-STAGE_ID_BYTES: Final = 16
 
 
 class MessageInvalid(ClusterError):

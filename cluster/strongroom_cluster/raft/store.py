@@ -23,9 +23,9 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
 from strongroom_cluster.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.raft.certificates import NodeCredentials
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE, FileBallot
 from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
@@ -33,7 +33,6 @@ from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, 
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_shortage
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
-from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
@@ -46,13 +45,14 @@ from strongroom_cluster.raft.restore.quorum_recovery import (
     end_quorum_recovery,
     load_quorum_recovery,
 )
-from strongroom_cluster.raft.restore.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
 from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
+from strongroom_cluster.tls.certificates import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes

@@ -11,14 +11,6 @@ import ssl
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
-from strongroom_cluster.raft.certificates import (
-    TLS_SHUTDOWN_SECONDS,
-    CertificateInvalid,
-    NodeCredentials,
-    create_tls_context,
-    identify_peer,
-    is_trusted,
-)
 from strongroom_cluster.raft.messages import (
     FRAME_BYTES_MAX,
     Message,
@@ -29,9 +21,17 @@ from strongroom_cluster.raft.messages import (
     encode,
     encode_for_first_release,
 )
-from strongroom_cluster.raft.rejections import RejectionLog
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.tls.certificates import (
+    TLS_SHUTDOWN_SECONDS,
+    CertificateInvalid,
+    NodeCredentials,
+    create_tls_context,
+    identify_peer,
+    is_trusted,
+)
+from strongroom_cluster.tls.rejections import RejectionLog
 
 # Negotiated through ALPN, so that several protocols and versions can share the cluster port.
 PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")

@@ -13,7 +13,7 @@ class KeyCounter:
         self._depth = depth
         self._prefix = prefix
         # Loaded at run time, because the CLI imports no server code.
-        self._format = import_module("strongroom_cluster.raft.snapshot")
+        self._format = import_module("strongroom_cluster.snapshots.stream")
         self._reserved = import_module("strongroom_storage.entry").RESERVED
         self._parser = self._format.SnapshotParser()
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from strongroom_cluster.raft.certificates import NodeCredentials, is_renewal_due
+from strongroom_cluster.tls.certificates import NodeCredentials, is_renewal_due
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 
 

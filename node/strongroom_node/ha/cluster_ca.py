@@ -13,7 +13,7 @@ import structlog
 from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.raft.certificates import ClusterCA, NodeCredentials, generate_ca, issue_node_certificate
+from strongroom_cluster.tls.certificates import ClusterCA, NodeCredentials, generate_ca, issue_node_certificate
 from strongroom_node.ha.roster import NodeRecord
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.secret import SecretBytes

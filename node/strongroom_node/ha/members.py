@@ -7,8 +7,8 @@ from typing import Any, Final
 import structlog
 
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
+from strongroom_cluster.membership import Members, MembershipChangeRejected
 from strongroom_cluster.raft.log import RaftLog
-from strongroom_cluster.raft.membership import Members, MembershipChangeRejected
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.ha.roster import Roster
 from strongroom_node.sdk.errors import BadRequest, Unavailable

@@ -9,7 +9,7 @@ from typing import Final
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, open_database_state
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.raft.membership import MEMBERS_KEY, Members, encode_members
+from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.store import open_store
 from strongroom_cluster.transfer import ExportedState, TransferRejected, import_state_into_directory, open_state

@@ -14,7 +14,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
-from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.handlers import WorkerHandlers

@@ -16,9 +16,9 @@ from strongroom_cluster.archive.layout import ArchiveOrigin
 from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid, TarReader
 from strongroom_cluster.archive.writer import ArchiveWriter
-from strongroom_cluster.raft import snapshot
-from strongroom_cluster.raft.membership import Members
-from strongroom_cluster.raft.snapshot import SnapshotParser, StreamSizeCounter, stream_snapshot
+from strongroom_cluster.membership import Members
+from strongroom_cluster.snapshots import stream as snapshot
+from strongroom_cluster.snapshots.stream import SnapshotParser, StreamSizeCounter, stream_snapshot
 from strongroom_storage.backends.inmem import InmemBackend
 
 ROOT_KEY = bytes(range(32))

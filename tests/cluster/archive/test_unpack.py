@@ -15,10 +15,10 @@ from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, RestoreContext, unpack_archive
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
-from strongroom_cluster.raft.membership import MEMBERS_KEY, Members
-from strongroom_cluster.raft.restore import staging
-from strongroom_cluster.raft.restore.staging import StageDraft, StagingRejected
-from strongroom_cluster.raft.snapshot import stream_snapshot
+from strongroom_cluster.membership import MEMBERS_KEY, Members
+from strongroom_cluster.snapshots import staging
+from strongroom_cluster.snapshots.staging import StageDraft, StagingRejected
+from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_cluster.store import open_store
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier

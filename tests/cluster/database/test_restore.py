@@ -7,7 +7,7 @@ from cluster.database.conftest import DatabaseHarness, until, write
 from strongroom_cluster.database import appends, compaction
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.raft.restore.staging import BUILT, StageDraft
+from strongroom_cluster.snapshots.staging import BUILT, StageDraft
 
 
 def drafted(store, records) -> StageDraft:

@@ -22,8 +22,8 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_cluster.listener import ClusterListener
-from strongroom_cluster.raft.certificates import create_tls_context, generate_ca, issue_node_certificate
-from strongroom_cluster.raft.rejections import RejectionLog
+from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.tls.rejections import RejectionLog
 
 AUTHORITY = generate_ca(time.time())
 HOST = "127.0.0.1"

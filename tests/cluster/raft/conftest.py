@@ -12,10 +12,10 @@ import pytest
 from support.simulated import real_world_after
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.raft import certificates
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.tls import certificates
 
 # All nodes share one thread here, and the machine with other tests: short timeouts would change leaders for no reason.
 TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)

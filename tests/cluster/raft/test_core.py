@@ -5,9 +5,10 @@ import pytest
 from sim.calm import calm, elected, leader
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.membership import Members, MembershipChangeRejected, encode_members
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.journal import LogDiverged
-from strongroom_cluster.raft.membership import Members, MembershipChangeRejected, encode_members
+from strongroom_cluster.record import KIND_MEMBERS
 
 COMMAND = msgpack.packb(("r", 1))
 
@@ -167,7 +168,7 @@ def test_a_configuration_in_the_place_of_another_is_taken_up() -> None:
         first.configuration.members.with_learner("kept", "h:2"),
     )
     for members, newer in ((lost, term), (kept, term + 1)):
-        entry = (bytes([messages.KIND_MEMBERS]) + encode_members(members), at + 1, newer)
+        entry = (bytes([KIND_MEMBERS]) + encode_members(members), at + 1, newer)
         core.receive(first.name, messages.AppendEntries(newer, at, at, core.journal.term_at(at), (entry,), 1))
         assert core.configuration.members == members
 

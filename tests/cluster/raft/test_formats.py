@@ -6,7 +6,7 @@ import pytest
 from sim.calm import calm, elected
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
-from strongroom_cluster.raft.membership import (
+from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,

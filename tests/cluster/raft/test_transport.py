@@ -17,11 +17,12 @@ from structlog.testing import capture_logs
 from strongroom_cluster import listener
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
 from strongroom_cluster.listener import ClusterListener
-from strongroom_cluster.raft import certificates, transport
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.certificates import create_tls_context, generate_ca, issue_node_certificate
+from strongroom_cluster.raft import transport
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MTLSTransport
+from strongroom_cluster.tls import certificates
+from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
 
 AUTHORITY = generate_ca(time.time())
 

@@ -17,7 +17,7 @@ from support.fake_vault import FakeVault
 
 from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.writer import ArchiveWriter
-from strongroom_cluster.raft.membership import Members
+from strongroom_cluster.membership import Members
 from strongroom_node.cli.archive import CorruptArchive, read_archive
 from strongroom_node.cli.progress import CountingReader, ProgressLine, format_bytes
 from strongroom_storage.backends.inmem import InmemBackend

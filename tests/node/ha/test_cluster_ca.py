@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.raft.certificates import create_tls_context
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
+from strongroom_cluster.tls.certificates import create_tls_context
 from strongroom_node.ha.cluster_ca import (
     ROTATION_INTERVAL_SECONDS,
     TRUST_DELAY_SECONDS,

@@ -12,7 +12,8 @@ from strongroom_cluster.errors import ClusterError, JournalFull
 from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.raft.disk.ballot import Ballot
 from strongroom_cluster.raft.disk.watermark import AckWatermark, LogEnd, MemoryWatermark, WatermarkStorage
-from strongroom_cluster.raft.messages import KIND_MEMBERS, KIND_NOOP, KIND_RESTORE, LogEntry
+from strongroom_cluster.raft.messages import LogEntry
+from strongroom_cluster.record import KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
 
 # Entries retained in memory for slightly lagging followers; those further behind get a snapshot. 10,000 is Vault's
 # default for `trailing_logs`.

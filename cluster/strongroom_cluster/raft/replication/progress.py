@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from strongroom_cluster.raft.disk.space import DiskStatus
+from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 
 # In-flight limit per follower: enough for a fast network, and no more than a slow one should queue.
 WINDOW_BYTES: Final = 8 << 20
@@ -15,7 +16,6 @@ BATCH_BYTES: Final = 1 << 20
 BATCH_ENTRIES: Final = 1024
 
 SNAPSHOT_PART_BYTES: Final = 256 << 10
-SNAPSHOT_WINDOW_BYTES: Final = 8 * SNAPSHOT_PART_BYTES
 
 # Rounds without progress after which in-flight chunks are considered lost.
 _SNAPSHOT_ROUNDS_MAX: Final = 6

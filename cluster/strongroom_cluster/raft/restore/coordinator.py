@@ -23,6 +23,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext, StageWriter
 from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
+from strongroom_cluster.record import KIND_RESTORE
 
 _log = structlog.get_logger("strongroom.raft")
 
@@ -188,7 +189,7 @@ class RestoreCoordinator:
                 return
             self._order = None
             _log.info("restoring", node=self._context.name, holders=",".join(sorted(held)))
-            order.appended(self._node.append(bytes([wire.KIND_RESTORE]) + order.stage, order.settled))
+            order.appended(self._node.append(bytes([KIND_RESTORE]) + order.stage, order.settled))
         elif len(voters - set(self._refused)) < needed:
             self.abort(f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._refused))}")
         elif current_time - self._moved > IDLE_TIMEOUT_SECONDS:
@@ -304,7 +305,7 @@ class RestoreCoordinator:
     def truncate_unstaged(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for at, (data, index, _) in enumerate(message.entries):
-            if data[0] == wire.KIND_RESTORE and index > self._context.journal.base_index:
+            if data[0] == KIND_RESTORE and index > self._context.journal.base_index:
                 stage = data[1:]
                 if (index, stage) not in self._context.journal.restores and not self._stages.has(stage):
                     self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))

@@ -20,10 +20,14 @@ from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, create_checkpoint, 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
-from strongroom_cluster.raft.restore.intent import read_intent, write_intent
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.intent import read_intent, write_intent
+from strongroom_cluster.snapshots.stream import (
+    SNAPSHOT_WINDOW_BYTES,
+    SnapshotInvalid,
+    SnapshotParser,
+    SnapshotStreamReader,
+)
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StorageError

@@ -20,7 +20,7 @@ import structlog
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.join import JoinRejected, validate_address
-from strongroom_cluster.raft.membership import (
+from strongroom_cluster.membership import (
     MEMBERS_MAX,
     Members,
     MembersInvalid,

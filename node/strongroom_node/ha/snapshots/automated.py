@@ -13,7 +13,7 @@ import structlog
 from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.raft.restore.staging import SPARE_BYTES
+from strongroom_cluster.snapshots.staging import SPARE_BYTES
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.snapshots.directory import (
     INCOMPLETE,

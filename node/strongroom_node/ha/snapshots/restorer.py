@@ -14,9 +14,9 @@ from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, RestoreContex
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.port import ClusterStore
-from strongroom_cluster.raft.messages import STAGE_ID_BYTES
-from strongroom_cluster.raft.restore.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StagingRejected
 from strongroom_cluster.raft.store import RaftStore
+from strongroom_cluster.record import STAGE_ID_BYTES
+from strongroom_cluster.snapshots.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StagingRejected
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import JoinSealInfo
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable

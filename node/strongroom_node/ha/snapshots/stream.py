@@ -12,7 +12,7 @@ import structlog
 from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.port import ClusterStore
-from strongroom_cluster.raft.snapshot import ReadView
+from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_storage.errors import StoreCorrupt

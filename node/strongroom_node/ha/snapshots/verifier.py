@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from strongroom_cluster.raft.restore import staging
+from strongroom_cluster.snapshots import staging
 from strongroom_node.ha.join.admission import JoinSealInfo
 from strongroom_node.ha.snapshots.restorer import UPLOAD_BYTES_MAX
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed

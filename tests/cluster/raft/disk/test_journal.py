@@ -8,9 +8,9 @@ from support.full_disk import FullDisk
 
 from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.membership import Members, encode_members
 from strongroom_cluster.raft.disk.ballot import FileBallot
 from strongroom_cluster.raft.disk.journal import LogDiverged, RaftJournal
-from strongroom_cluster.raft.membership import Members, encode_members
 
 SMALL = 4096
 

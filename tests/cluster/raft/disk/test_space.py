@@ -6,6 +6,7 @@ from sim.calm import calm
 from sim.world import SimNode, World
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
+from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.space import (
     DiskConsumer,
@@ -16,7 +17,6 @@ from strongroom_cluster.raft.disk.space import (
     compute_reserve,
     describe_shortage,
 )
-from strongroom_cluster.raft.membership import Members
 
 COMMAND = msgpack.packb(("r", 1))
 

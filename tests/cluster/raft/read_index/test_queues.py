@@ -1,8 +1,8 @@
 """Read indexes: who is answered when, with what."""
 
 from strongroom_cluster.raft.read_index.queues import FollowerReads, LeaderReads
-from strongroom_cluster.raft.rejections import RejectionLog
 from strongroom_cluster.raft.replication.progress import FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.tls.rejections import RejectionLog
 
 
 def test_one_round_serves_all_that_waited_before_it() -> None:

@@ -10,7 +10,7 @@ from sim.calm import calm
 from sim.world import World
 from structlog.testing import capture_logs
 
-from strongroom_cluster.raft.membership import (
+from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,

@@ -8,8 +8,8 @@ from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
 from strongroom_cluster.archive.unpack import RestoreContext, unpack_archive
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.raft.restore import staging
-from strongroom_cluster.raft.restore.staging import StageDraft
+from strongroom_cluster.snapshots import staging
+from strongroom_cluster.snapshots.staging import StageDraft
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import LogBusy, NotActive, RootKeyInvalid
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from support.raft_node import Body, running_raft_node
 
-from strongroom_cluster.raft.restore import staging
+from strongroom_cluster.snapshots import staging
 from strongroom_node.ha.snapshots import automated as module
 from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule, compute_next_start
 from strongroom_node.ha.snapshots.verdict import Verdict

@@ -12,7 +12,7 @@ from support.fake_kms import FakeKMS
 from support.raft_node import Body, running_raft_node
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
-from strongroom_cluster.raft.restore import staging
+from strongroom_cluster.snapshots import staging
 from strongroom_cluster.write_tracker import RequestWrites
 from strongroom_node.ha.snapshots import restorer as restoring
 from strongroom_node.sdk.errors import (

@@ -18,7 +18,7 @@ from support.sample_snapshot import (
     save_snapshot,
 )
 
-from strongroom_cluster.raft.restore import staging
+from strongroom_cluster.snapshots import staging
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 

@@ -2,8 +2,8 @@
 
 import asyncio
 
+from strongroom_cluster.notifications import LogNotifier
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.raft.notifications import LogNotifier
 
 
 def test_a_failed_node_stays_failed_and_each_state_is_reported_once() -> None:

@@ -14,14 +14,15 @@ from support.memory_snapshots import MemorySnapshots
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft.restore import installation, intent
+from strongroom_cluster.raft.restore import installation
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
     finish_installation,
 )
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader, stream_snapshot
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots import intent
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, SnapshotStreamReader, stream_snapshot
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreFull

@@ -20,6 +20,8 @@ _LENGTH: Final = Struct(">I")
 BLOCK_BYTES: Final = 256 << 10
 # A full block plus the largest record and its envelope.
 _BLOCK_BYTES_MAX: Final = 4 << 20
+SNAPSHOT_WINDOW_BYTES: Final = 8 * BLOCK_BYTES
+"""How much of a stream may be sent and not yet acknowledged."""
 _pack = msgpack.Packer(use_bin_type=True).pack
 
 

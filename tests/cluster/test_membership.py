@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_cluster.raft.membership import (
+from strongroom_cluster.membership import (
     Members,
     MembershipChangeRejected,
     MembersInvalid,

@@ -11,16 +11,16 @@ from support.tiny_disk import tiny_disks
 from strongroom_cluster.checkpoint import create_checkpoint, list_checkpoints
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES, StateMachine
-from strongroom_cluster.raft.membership import MEMBERS_KEY
-from strongroom_cluster.raft.restore import intent, staging
-from strongroom_cluster.raft.restore.staging import (
+from strongroom_cluster.membership import MEMBERS_KEY
+from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots import intent, staging
+from strongroom_cluster.snapshots.staging import (
     FileStagedStates,
     StageDraft,
     StagingRejected,
     finish_interrupted_restore,
 )
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, stream_snapshot
-from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, stream_snapshot
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreCorrupt
 

@@ -18,11 +18,15 @@ from typing import Final
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
 from strongroom_cluster.errors import ClusterError, JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.raft.membership import MEMBERS_KEY
-from strongroom_cluster.raft.replication.progress import SNAPSHOT_WINDOW_BYTES
-from strongroom_cluster.raft.restore.intent import read_intent, write_intent
-from strongroom_cluster.raft.snapshot import SnapshotInvalid, SnapshotParser, SnapshotStreamReader
+from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.intent import read_intent, write_intent
+from strongroom_cluster.snapshots.stream import (
+    SNAPSHOT_WINDOW_BYTES,
+    SnapshotInvalid,
+    SnapshotParser,
+    SnapshotStreamReader,
+)
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file

@@ -1,0 +1,1 @@
+"""Copies of the whole store: their stream format, and staging one to replace the store."""
