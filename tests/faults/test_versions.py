@@ -98,6 +98,24 @@ def test_an_old_node_joins_while_not_all_are_upgraded(cluster: Cluster, released
     require_restored(cluster)
 
 
+def test_usage_is_counted_in_a_mixed_cluster_and_reported_as_incomplete(cluster: Cluster) -> None:
+    cluster.extra += "workers = 0\n"
+    upgraded = join(cluster, BINARY)
+    cluster.root(upgraded, "PUT", "kv/db", {"v": 1})
+    cluster.root(upgraded, "GET", "kv/db")
+    change(cluster, upgraded, BINARY)  # its last flush is rejected, and must not disturb the shutdown
+    cluster.root(upgraded, "GET", "kv/db")
+    cluster.root(cluster.leader(), "PUT", "sys/step-down")
+    cluster.wait(lambda: cluster.health(upgraded) == 200, "the upgraded node is active")
+    report = cluster.root(upgraded, "PUT", "sys/who", {"path": "kv/db"})
+    assert [caller["requests"] for caller in report.data["callers"]] == [1]
+    assert report.data["from"] is None
+    assert "1 node(s) are missing" in report.body["warnings"][-1]
+    change(cluster, cluster["n0"], BINARY)
+    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
+    assert cluster.root(cluster.leader(), "GET", "sys/usage/callers").data["from"]
+
+
 def test_the_first_release_refuses_a_snapshot_that_it_might_misread(
     cluster: Cluster, released: Path, tmp_path: Path
 ) -> None:

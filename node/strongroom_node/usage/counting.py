@@ -39,8 +39,8 @@ CALLER_BYTES_MAX: Final = 4096
 TOKENS_MAX: Final = 4096
 """Tokens whose caller is cached."""
 
-_Counts = dict[tuple[str, str, bool | None, PathKind], int]
-"""Numbers of requests by path, operation, policy decision and the kind of path."""
+_Counts = dict[tuple[str, str, bool | None, PathKind], list[int]]
+"""Requests by path, operation, decision and kind of path. A number is in a list, so that one lookup updates it."""
 
 _EXACT: Final = PathKind.EXACT
 
@@ -76,13 +76,13 @@ class ProcessCounters:
 
     def increment(self, counts: _Counts, key: tuple[str, str, bool | None, PathKind]) -> None:
         """Count a request whose key may be new."""
-        if key not in counts and (self._size >= COUNTERS_MAX or len(key[0]) > PATH_CHARACTERS_MAX):
+        if (self._size >= COUNTERS_MAX or len(key[0]) > PATH_CHARACTERS_MAX) and key not in counts:
             kind = PathKind.OVERFLOW if self._size >= COUNTERS_MAX else PathKind.PREFIX
             key = (truncate_path(key[0]), key[1], key[2], kind)
-        if key in counts:
-            counts[key] += 1
+        cell = counts.setdefault(key, [0])
+        cell[0] += 1
+        if cell[0] > 1:
             return
-        counts[key] = 1
         self._size += 1
         if self._size == 1:
             self._first = int(self._now())
@@ -97,7 +97,7 @@ class ProcessCounters:
         return (
             (namespace_id, (CounterKey(caller, str(operation), path, kind, bool(allowed)), Total(count, first, last)))
             for (namespace_id, caller), counts in by_caller.items()
-            for (path, operation, allowed, kind), count in counts.items()
+            for (path, operation, allowed, kind), (count,) in counts.items()
         )
 
     def export(self) -> list[tuple[str, bytes]]:
@@ -127,9 +127,13 @@ class RequestCounter:
         cached = self._by_token.get(id(request.auth))
         if cached is not None and cached[1] == self._namespace_id:
             counts, key = cached[0], (request.path, request.operation, request.is_allowed, _EXACT)
-            count = counts.get(key)
-            if count is not None:
-                counts[key] = count + 1
+            cell = counts.get(key)
+            if cell is not None:
+                cell[0] += 1
+                return
+            declaration = request.declaration
+            if declaration is not None and not (declaration.opaque or declaration.unauthenticated):
+                self._process.increment(counts, key)
                 return
         if self._process.is_enabled:
             self._count_uncached(request)

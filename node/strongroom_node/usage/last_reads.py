@@ -1,5 +1,6 @@
 """The day on which each KV secret was last read. Unlike the counters, it is retained as long as the secret exists."""
 
+import asyncio
 import hashlib
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, Protocol
@@ -79,6 +80,7 @@ class LastReads:
                     if time // DAY > self.get(secret) // DAY and (secret == OVERFLOW or self._secrets.exists(secret)):
                         tx.put(_build_key(secret), msgspec.msgpack.encode(_LastRead(secret, time)))
             await tx.commit()
+            await asyncio.sleep(0)  # a commit without writes does not yield
 
     async def prune(self) -> None:
         """Delete the records of deleted secrets. Recent ones stay, in case the deletion is undone."""

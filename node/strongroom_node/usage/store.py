@@ -88,6 +88,7 @@ class CounterStore:
             if resolution == HOUR:
                 for chunk in table.iter_chunks():
                     await on_hour(chunk)
+                    await asyncio.sleep(0)
             records = [record async for record in _encode_period(table)]
             await self._replace(sources, {_create_name(resolution, start): record for record in records})
         if expired := list_expired(await self._list_names(), self._now()):
