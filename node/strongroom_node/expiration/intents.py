@@ -183,6 +183,13 @@ class LeaseIntent:
         if self._begun is None or self._index.view.get("id/" + self.lease_id) != encode_lease(self._begun):
             raise Unavailable(INTENT_LOST)
 
+    def shorten(self, ttl: float, reason: str) -> None:
+        """Reduce the lease's TTL, and add a warning."""
+        expire_time = self._lease.issue_time + ttl
+        if expire_time < self._lease.expire_time:
+            self._lease = replace(self._lease, ttl=ttl, expire_time=expire_time, due=expire_time)
+            self._warnings.append(f"TTL is capped at {ttl:.0f} s, because {reason}")
+
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Store the lease, replacing the intent if there is one."""
         secret = self._secret

@@ -54,7 +54,7 @@ class SecretType:
     """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
 
     A secret that is only a record of the engine has `drop` instead of `revoke`. `drop` receives the lease's internal
-    data and deletes the record in the transaction that deletes the lease.
+    data and deletes the record in the transaction that deletes the lease. A secret that is both has both.
 
     `revoke` receives a request with `secret_data`, and must succeed if there is nothing left to revoke. An exception
     causes a later retry; `SystemUnreachable` does not count as a failed attempt.

@@ -70,6 +70,9 @@ class Intent(Protocol):
     async def check(self) -> None:
         """Raise Unavailable or NotActive unless the secret may still be created."""
 
+    def shorten(self, ttl: float, reason: str) -> None:
+        """Reduce the lease's TTL before `settle`, for a secret that expires sooner. A warning gives `reason`."""
+
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Replace the intent with a lease, and return a response with `data` and that lease.
 

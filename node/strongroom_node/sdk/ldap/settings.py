@@ -1,6 +1,7 @@
 """Parsing and validation of Vault's LDAP parameters: connection settings, and user and group searches."""
 
 import ssl
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -139,9 +140,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return context
 
 
-def parse_settings(request: Request, before: Settings) -> Settings:
-    """Apply the request's fields to the previous settings and validate the result. Raises BadRequest."""
-    changes = {name: request.fields[name] for name in FIELDS if request.has(name)}
+def parse_settings(request: Request, before: Settings, names: Iterable[str] = FIELDS) -> Settings:
+    """Apply the request's fields of these names to the previous settings, and validate them. Raises BadRequest."""
+    changes = {name: request.fields[name] for name in names if request.has(name)}
     made = msgspec.structs.replace(before, **changes)
     made = msgspec.structs.replace(
         made, userfilter=made.userfilter or USER_FILTER, groupfilter=made.groupfilter or GROUP_FILTER

@@ -1,0 +1,16 @@
+"""The Kubernetes engine: service account tokens, with accounts, roles and bindings that last as long as a lease."""
+
+from strongroom_node.engines.kubernetes import config, credentials, roles
+from strongroom_node.engines.kubernetes.engine import CONFIG, KubernetesSecretsEngine
+from strongroom_node.sdk.engine import EngineType
+
+ENGINE = EngineType(
+    name="kubernetes",
+    summary="Generates Kubernetes service account tokens.",
+    make=KubernetesSecretsEngine,
+    paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
+    secrets=(credentials.TOKEN,),
+    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    help="The engine issues tokens of an existing service account, or creates an account with a role's permissions "
+    "for each lease and deletes it when the lease expires.",
+)

@@ -1,0 +1,63 @@
+"""Configure the address of the Kubernetes API and the credentials for it."""
+
+from typing import Any, Final
+
+from strongroom_node.engines.kubernetes.engine import CONFIG, Config, KubernetesSecretsEngine
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Text
+from strongroom_node.sdk.kubernetes.client import build_base_url
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+_FIELDS: Final = {
+    "kubernetes_host": Text("Host, host:port or URL of the API. Default: the cluster of this node's pod."),
+    "kubernetes_ca_cert": Text("CA certificates of the API, in PEM. Default: the pod's CA, else the system's."),
+    "service_account_jwt": Text("Token with which the engine manages accounts. Default: the pod's own.", secret=True),
+    "disable_local_ca_jwt": Bool("Never use the token and certificates of the pod this node runs in."),
+}
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    return {name: getattr(config, name) for name, field in _FIELDS.items() if not field.secret}
+
+
+def _update_config(before: Config | None, request: Request) -> Config:
+    config = apply_request_fields(before or Config(), request)
+    if config.kubernetes_host:
+        build_base_url(config.kubernetes_host)
+    token = config.service_account_jwt.strip()
+    if not (token.isascii() and token.isprintable()):
+        raise BadRequest("service_account_jwt must be one line of ASCII characters")
+    return config
+
+
+async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
+    """Update the provided fields, without testing them against the API."""
+    await CONFIG.change(engine, request, _update_config)
+    await engine.system.retry_removals()
+    return None
+
+
+async def _check_environment(engine: KubernetesSecretsEngine, _request: Request) -> Response | None:
+    engine.find_pod_host()
+    return Response(status=204)
+
+
+PATHS = (
+    *CONFIG.paths(
+        "config",
+        fields=_FIELDS,
+        describe=_describe_config,
+        write=_write,
+        delete=CONFIG.delete,
+        help="Configure the connection to the Kubernetes API.",
+    ),
+    Path(
+        "check",
+        read=_check_environment,
+        where=Where.ACTIVE,
+        help="Check that the active node's environment has the address of a Kubernetes API.",
+    ),
+)

@@ -1,0 +1,125 @@
+"""Roles of a kubernetes mount."""
+
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.kubernetes.engine import ROLES, KubernetesSecretsEngine, Role
+from strongroom_node.engines.kubernetes.objects import (
+    NAME_CHARACTERS_MAX,
+    RULES_CHARACTERS_MAX,
+    generate_name,
+    is_namespace,
+    is_object_name,
+    parse_rules,
+)
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Duration, Field, KeyValue, Name, StringList, Text
+from strongroom_node.sdk.kubernetes.selector import SELECTOR_CHARACTERS_MAX, parse_selector
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, build_empty_response
+
+TOKEN_SECONDS_MIN: Final = 600
+"""The API issues no token for less."""
+
+NAMESPACES_MAX: Final = 5000
+METADATA_BYTES_MAX: Final = 256 << 10
+"""The API's limit for the annotations of one object."""
+
+AUDIENCES_MAX: Final = 100
+
+_ROLE_TYPES: Final = {"": "Role", "role": "Role", "clusterrole": "ClusterRole"}
+
+_FIELDS: Final[dict[str, Field]] = {
+    "name": Name("Name of the role."),
+    "allowed_kubernetes_namespaces": StringList(
+        'Namespaces in which tokens may be requested; "*" for all.', common=True, max_items=NAMESPACES_MAX
+    ),
+    "allowed_kubernetes_namespace_selector": Text(
+        "Label selector in JSON or YAML for additional namespaces.", max_length=SELECTOR_CHARACTERS_MAX
+    ),
+    "service_account_name": Text("Existing service account whose tokens are issued.", common=True),
+    "kubernetes_role_name": Text(
+        "Existing Role or ClusterRole to bind to a new service account.", common=True, max_length=NAME_CHARACTERS_MAX
+    ),
+    "generated_role_rules": Text(
+        "Rules in JSON or YAML of a new Role or ClusterRole, which is bound to a new service account.",
+        common=True,
+        max_length=RULES_CHARACTERS_MAX,
+    ),
+    "kubernetes_role_type": Text("Role or ClusterRole.", default="Role"),
+    "token_default_ttl": Duration("Default TTL of tokens; at least 10 minutes.", common=True),
+    "token_max_ttl": Duration("Maximum TTL of tokens."),
+    "token_default_audiences": StringList("Default audiences of tokens. Default: the API.", max_items=AUDIENCES_MAX),
+    "name_template": Text("Template for the names of created objects."),
+    "extra_labels": KeyValue("Labels of every created object.", max_length=METADATA_BYTES_MAX),
+    "extra_annotations": KeyValue("Annotations of every created object.", max_length=METADATA_BYTES_MAX),
+}
+
+
+def _describe_role(role: Role) -> dict[str, Any]:
+    """Return the role's fields. As in Vault, an empty list or map is null."""
+    values = {name: getattr(role, name) for name in _FIELDS}
+    return {name: value or None if isinstance(value, tuple | dict) else value for name, value in values.items()}
+
+
+def _update_role(before: Role | None, request: Request, now: float) -> Role:
+    """Return the role updated with the request's fields, except for its parsed rules. Raises BadRequest."""
+    role = apply_request_fields(before or Role(), request)
+    namespaces = tuple(sorted({name.lower() for name in role.allowed_kubernetes_namespaces if name}))
+    selector = role.allowed_kubernetes_namespace_selector
+    if not namespaces and not selector:
+        raise BadRequest(
+            "one (at least) of allowed_kubernetes_namespaces or allowed_kubernetes_namespace_selector must be set"
+        )
+    if invalid := [name for name in namespaces if name != "*" and not is_namespace(name)]:
+        raise BadRequest(f'allowed_kubernetes_namespaces has {invalid[0][:64]!r}, which is neither a namespace nor "*"')
+    if sum(map(bool, (role.service_account_name, role.kubernetes_role_name, role.generated_role_rules))) != 1:
+        raise BadRequest(
+            "one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set"
+        )
+    if role.service_account_name and not is_object_name(role.service_account_name):
+        raise BadRequest("service_account_name is not a valid Kubernetes name")
+    if 0 < role.token_max_ttl < role.token_default_ttl:
+        raise BadRequest("token_default_ttl cannot be greater than token_max_ttl")
+    if role.kubernetes_role_type.lower() not in _ROLE_TYPES:
+        raise BadRequest("kubernetes_role_type must be either 'Role' or 'ClusterRole'")
+    if selector:
+        try:
+            parse_selector(selector)
+        except ValueError as error:
+            raise BadRequest(f"failed to parse 'allowed_kubernetes_namespace_selector': {error}") from None
+    if not role.service_account_name:
+        generate_name(role, "token", now)
+    return replace(
+        role,
+        allowed_kubernetes_namespaces=namespaces,
+        kubernetes_role_type=_ROLE_TYPES[role.kubernetes_role_type.lower()],
+        token_default_audiences=tuple(sorted(set(filter(None, role.token_default_audiences)))),
+    )
+
+
+async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
+    text = request.get("generated_role_rules", "")
+    rules = await engine.system.run_blocking(parse_rules, text) if text else ()
+
+    def update(before: Role | None, _request: Request) -> Role:
+        role = _update_role(before, request, engine.system.now())
+        return replace(role, rules=rules) if request.has("generated_role_rules") else role
+
+    role = await ROLES.change(engine, request, update)
+    if any(0 < ttl < TOKEN_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
+        return build_empty_response("Kubernetes issues no token for less than 10 minutes, so such requests will fail")
+    return None
+
+
+PATHS = ROLES.paths(
+    "roles/{name}",
+    fields=_FIELDS,
+    describe=_describe_role,
+    write=_write,
+    has_create=True,
+    help="Manage roles, which determine the namespaces and permissions of tokens.",
+    list_help="List roles.",
+)

@@ -1,0 +1,19 @@
+"""The LDAP engine: dynamic accounts, rotated passwords of existing accounts, and a check-out library."""
+
+from strongroom_node.engines.ldap import check_outs, config, credentials, library, roles, root, static_roles
+from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
+from strongroom_node.engines.ldap.records import CONFIG
+from strongroom_node.sdk.engine import EngineType
+
+ENGINE = EngineType(
+    name="ldap",
+    summary="Manages accounts and passwords in an LDAP directory.",
+    make=LDAPSecretsEngine,
+    # `library/<name>/status` also matches the pattern of a set, so the check-out paths come first.
+    paths=(*config.PATHS, *root.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS, *check_outs.PATHS, *library.PATHS),
+    secrets=(credentials.ACCOUNT, check_outs.CHECK_OUT),
+    tasks=(root.ROTATE, static_roles.ROTATE, library.ROTATE),
+    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    help="As the account in config, the engine creates an entry from LDIF for each lease, rotates the passwords of "
+    "static roles, and lends out the accounts of a library.",
+)

@@ -1,0 +1,151 @@
+"""Check the accounts of a library set out and in. A check-in rotates the password, and so does the lease's expiry."""
+
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
+from strongroom_node.engines.ldap.library import ACCOUNTS_MAX, rotate_account
+from strongroom_node.engines.ldap.records import ACCOUNTS, SETS, CheckOut, LibraryAccount, LibrarySet, hash_name
+from strongroom_node.sdk.engine import SecretType
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.fields import Duration, Name, StringList, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, Secret
+from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+
+def _read_set(source: StorageView | Transaction, name: str) -> tuple[LibrarySet, dict[str, LibraryAccount]]:
+    """Return a set and its accounts by name. Raises BadRequest if it does not exist."""
+    library = SETS.get(source, name)
+    if library is None:
+        raise BadRequest(f'"{name}" doesn\'t exist')
+    accounts = {username: ACCOUNTS.get(source, hash_name(username)) for username in library.service_account_names}
+    return library, {username: account for username, account in accounts.items() if account is not None}
+
+
+def _identify_caller(request: Request) -> tuple[str, str]:
+    """Return a hash of the caller's token, and the caller's entity ID."""
+    if request.auth is None:
+        return "", ""
+    return hash_name(request.auth.key or request.token), request.auth.entity_id
+
+
+def _is_borrower(request: Request, check_out: CheckOut) -> bool:
+    token, entity_id = _identify_caller(request)
+    return token == check_out.token or (bool(entity_id) and entity_id == check_out.entity_id)
+
+
+async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    """Lend the first available account. The check-out and its lease are one write, and need no directory."""
+    name = SETS.key(request)
+    with engine.view.transaction() as tx:  # unlike the view, it sees the check-outs that are in flight
+        library, accounts = _read_set(tx, name)
+    account = next((account for account in accounts.values() if account.is_available), None)
+    if account is None:
+        raise BadRequest("No service accounts available for check-out.")
+    username, (token, entity_id) = account.passwords.given.username, _identify_caller(request)
+    check_out = CheckOut(id=random_uuid(), token=token, entity_id=entity_id)
+
+    def lend(tx: Transaction) -> None:
+        if ACCOUNTS.get(tx, hash_name(username)) != account:
+            raise Unavailable("the account was modified concurrently")
+        ACCOUNTS.put(tx, hash_name(username), account, replace(account, check_out=check_out))
+
+    ttl = min(filter(None, (request.get("ttl"), library.ttl)), default=0.0)
+    internal = {"set_name": name, "service_account_name": username, "check_out": check_out.id}
+    intent = engine.system.intend(request, Secret(CHECK_OUT.name, ttl=ttl, max_ttl=library.max_ttl, internal=internal))
+    return await intent.settle({"service_account_name": username, "password": account.passwords.given.password}, lend)
+
+
+async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: bool) -> Response | None:
+    """Check in the named accounts or, without names, the only one that the caller may check in."""
+    library, accounts = _read_set(engine.view, SETS.key(request))
+    names = list(dict.fromkeys(request.get("service_account_names", ())))
+    for username in names:
+        if username not in accounts:
+            raise BadRequest(f'"{username}" is not an account of this set')
+    is_anyone_allowed = is_forced or library.disable_check_in_enforcement
+    returned: dict[str, CheckOut] = {}
+    for username in names or accounts:
+        check_out = accounts[username].check_out
+        if check_out is not None and (is_anyone_allowed or _is_borrower(request, check_out)):
+            returned[username] = check_out
+        elif check_out is not None and names:
+            raise BadRequest(f"\"{username}\" can't be checked in because it wasn't checked out by the caller")
+    if len(returned) > 1 and not names:
+        raise BadRequest(
+            'when multiple service accounts are checked out, the "service_account_names" to check in must be provided'
+        )
+    for username, check_out in returned.items():
+        engine.system.connection().require()
+        await rotate_account(engine, hash_name(username), check_out_id=check_out.id)
+    return Response(data={"check_ins": list(returned)})
+
+
+async def _read_status(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    _, accounts = _read_set(engine.view, SETS.key(request))
+    return Response(data={username: _describe_status(account) for username, account in accounts.items()})
+
+
+def _describe_status(account: LibraryAccount) -> dict[str, Any]:
+    status: dict[str, Any] = {"available": account.is_available}
+    if account.check_out is not None:
+        status["borrower_client_token"] = account.check_out.token
+        if account.check_out.entity_id:
+            status["borrower_entity_id"] = account.check_out.entity_id
+    return status
+
+
+async def _revoke_lease(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    """Check the account in, unless that has happened already: it may have another borrower by now."""
+    internal = request.secret_data
+    await rotate_account(engine, hash_name(internal["service_account_name"]), check_out_id=internal["check_out"])
+    return None
+
+
+async def _renew_lease(engine: LDAPSecretsEngine, request: Request) -> Response:
+    username = request.secret_data["service_account_name"]
+    library, accounts = _read_set(engine.view, request.secret_data["set_name"])
+    check_out = accounts[username].check_out if username in accounts else None
+    if check_out is None or check_out.id != request.secret_data["check_out"]:
+        raise BadRequest(f"{username} is already checked in, please call check-out to regain it")
+    return Response(secret=Secret(CHECK_OUT.name, ttl=library.ttl, max_ttl=library.max_ttl))
+
+
+CHECK_OUT: Final = SecretType("checkout-creds", _revoke_lease, renew=_renew_lease)
+
+_NAME: Final = {"name": Name("Name of the set.", of="library")}
+
+
+def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:
+    names = StringList("Accounts to check in. Not needed if only one is checked out.", max_items=ACCOUNTS_MAX)
+    return Path(
+        pattern,
+        fields={**_NAME, "service_account_names": names},
+        update=partial(_check_in, is_forced=is_forced),
+        where=Where.ACTIVE,
+        answer={"check_ins": StringList("Accounts that were checked in.")},
+        help=summary,
+    )
+
+
+PATHS = (
+    _declare_check_in("library/manage/{name+}/check-in", "Check in the accounts of any borrower.", is_forced=True),
+    _declare_check_in("library/{name+}/check-in", "Check in accounts, and rotate their passwords.", is_forced=False),
+    Path(
+        "library/{name+}/check-out",
+        fields={**_NAME, "ttl": Duration("Duration of the check-out, if shorter than the set's `ttl`.")},
+        update=_check_out,
+        answer={
+            "service_account_name": Text("Name of the account."),
+            "password": Text("Password of the account until it is checked in.", secret=True),
+        },
+        help="Check out an account.",
+    ),
+    Path("library/{name+}/status", fields=_NAME, read=_read_status, help="Show which accounts are available."),
+)

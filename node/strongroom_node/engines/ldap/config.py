@@ -1,0 +1,159 @@
+"""Configure the connection to the directory."""
+
+import re
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.ldap import root
+from strongroom_node.engines.ldap.accounts import DN_CHARACTERS_MAX, normalize_dn
+from strongroom_node.engines.ldap.engine import (
+    CONNECT_SECONDS_MAX,
+    PASSWORD_CHARACTERS,
+    RESPONSE_SECONDS_MAX,
+    LDAPSecretsEngine,
+    is_bind_accepted,
+)
+from strongroom_node.engines.ldap.records import CONFIG, Config
+from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
+from strongroom_node.sdk.ldap import settings
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RotationTimes, select_period_or_schedule
+from strongroom_node.sdk.timestamps import format_micros, micros
+
+USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
+"""The schemas, with their default `userattr`."""
+
+LENGTH_RANGE: Final = range(8, 257)
+"""RACF's passwords have 8 characters, and Active Directory's at most 256."""
+
+_ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
+_TLS_NAMES: Final = (
+    "starttls", "insecure_tls", "certificate", "client_tls_cert", "client_tls_key", "tls_min_version", "tls_max_version",
+)  # fmt: skip
+
+_SETTINGS_FIELDS: Final[dict[str, Field]] = {
+    "url": Text(settings.FIELDS["url"].description, common=True),
+    "binddn": Text("DN or user principal name of the account that manages others.", common=True, max_length=DN_CHARACTERS_MAX),
+    "bindpass": Text("Password of `binddn`.", secret=True, common=True),
+    "userdn": Text("Base DN of the search for accounts by name.", common=True, max_length=DN_CHARACTERS_MAX),
+    "userattr": Text("Attribute that holds an account's name. Default: cn, or userPrincipalName for ad."),
+    "upndomain": Text("Domain that completes `binddn` to a user principal name."),
+    "connection_timeout": Duration(f"Connection timeout for each server; at most {CONNECT_SECONDS_MAX:.0f} s apply."),
+    "request_timeout": Duration(f"Timeout of each request; at most {RESPONSE_SECONDS_MAX:.0f} s apply."),
+    **{name: settings.FIELDS[name] for name in (*_TLS_NAMES, "dereference_aliases")},
+}
+_OWN_FIELDS: Final[dict[str, Field]] = {
+    "schema": Text("Kind of directory: openldap, ad or racf.", common=True),
+    "credential_type": Text("For racf: password or phrase."),
+    "password_policy": Text("Password policy for all generated passwords.", of="/sys/policies/password"),
+    "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
+    "skip_static_role_import_rotation": Bool("Whether new static roles keep their password until their first rotation."),
+    "rotation_period": Duration("Time between rotations of `bindpass`."),
+    "rotation_schedule": Text("Schedule of rotations of `bindpass`, as a cron expression in UTC."),
+    "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
+    "disable_automated_rotation": Bool("Whether to suspend the scheduled rotations of `bindpass`."),
+}
+_IGNORED_FIELDS: Final[dict[str, Field]] = {
+    **{
+        name: Ignored("only the ldap auth method uses it.", default=getattr(settings.Settings(), name, False))
+        for name in (*settings.FIELDS, "enable_samaccountname_login")
+        if name not in _SETTINGS_FIELDS
+    },
+    **{name: Ignored("set the TTLs on a role, a library set or the mount.", default=0) for name in ("ttl", "max_ttl")},
+    "rotation_policy": SCHEDULED_ROTATION_FIELDS["rotation_policy"],
+}
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    data = config.settings.describe() | {name: getattr(config, name) for name in _OWN_FIELDS}
+    del data["use_pre111_group_cn_behavior"]
+    if not config.length:
+        del data["length"]
+    if config.passwords.changed_at:
+        data["last_bind_password_rotation"] = format_micros(micros(config.passwords.changed_at))
+    return data
+
+
+def _update_config(before: Config | None, request: Request, now: float) -> Config:
+    """Return the configuration updated with the request's fields. Raises BadRequest."""
+    config = select_period_or_schedule(apply_request_fields(before or Config(), request), request)
+    config = replace(config, schema=config.schema or "openldap", credential_type=config.credential_type or "password")
+    if config.schema not in USER_ATTRIBUTES:
+        raise BadRequest(f"schema must be one of {', '.join(USER_ATTRIBUTES)}")
+    if config.credential_type != "password" and (config.schema, config.credential_type) != ("racf", "phrase"):
+        raise BadRequest("credential_type must be password, or phrase for the schema racf")
+    if config.length and config.length not in LENGTH_RANGE:
+        raise BadRequest(f"length must be between {LENGTH_RANGE[0]} and {LENGTH_RANGE[-1]}")
+    if config.password_policy and request.get("length"):
+        raise BadRequest("cannot set both 'password_policy' and 'length'")
+    RotationTimes(config.rotation_period, config.rotation_schedule, config.rotation_window).validate(now)
+    updated = settings.parse_settings(request, config.settings, _SETTINGS_FIELDS)
+    if not updated.userattr or (before is None and not request.has("userattr")):
+        updated = replace(updated, userattr=USER_ATTRIBUTES[config.schema])
+    if not _ATTRIBUTE.fullmatch(updated.userattr):
+        raise BadRequest("userattr must be the name of an attribute, such as cn")
+    if not updated.binddn or not (updated.bindpass or config.passwords.given.password):
+        raise BadRequest("binddn and bindpass are required")
+    passwords = config.passwords
+    if updated.bindpass and updated.bindpass != passwords.given.password:
+        passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
+    return replace(config, settings=replace(updated, bindpass=""), passwords=passwords)
+
+
+async def _is_outdated_password(before: Config, config: Config) -> bool:
+    """Return whether a write would replace a rotated password with one that does not work, as Terraform's would."""
+    was_rotated = before.passwords.changed_at or before.passwords.next
+    is_same_account = normalize_dn(before.bind_name) == normalize_dn(config.bind_name)
+    if not (was_rotated and is_same_account) or config.passwords == before.passwords:
+        return False
+    try:
+        return not await is_bind_accepted(config, config.bind_name, config.passwords.given.password)
+    except SystemUnreachable as error:
+        raise Unavailable(f"bindpass must be verified before it replaces a rotated password: {error}") from None
+
+
+async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    """Update the provided fields. The directory is contacted only to protect a rotated password."""
+    now = engine.system.now()
+    async with root.SCHEDULER.get_lock(engine, root.TASK_NAME):
+        before = CONFIG.get(engine.view)
+        config, warning = _update_config(before, request, now), ""
+        if before is not None and await _is_outdated_password(before, config):
+            config = config.with_rotation_step(before.passwords)
+            warning = "the directory rejects the provided bindpass, so the rotated password stays in use"
+        with engine.view.transaction() as tx:
+            if CONFIG.get(tx) != before:
+                raise Unavailable("the configuration was modified concurrently")
+            CONFIG.put(tx, "", before, config)
+            if before is None or (before.passwords, before.rotation_times) != (config.passwords, config.rotation_times):
+                at = config.rotation_times.compute_after_step(config.passwords, now)
+                engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, at)
+        await tx.commit()
+    await engine.system.retry_removals()
+    return build_empty_response(warning) if warning else None
+
+
+async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | None:
+    await root.SCHEDULER.replace_existing(engine, root.TASK_NAME, None)
+    return None
+
+
+PATHS = CONFIG.paths(
+    "config",
+    fields={**_SETTINGS_FIELDS, **_OWN_FIELDS, **_IGNORED_FIELDS},
+    describe=_describe_config,
+    write=_write,
+    delete=_delete,
+    has_create=True,
+    answer={
+        **{name: field for name, field in _IGNORED_FIELDS.items() if name in settings.FIELDS},
+        "last_bind_password_rotation": Text("When `bindpass` was last rotated."),
+    },
+    help="Configure the connection to the directory.",
+)

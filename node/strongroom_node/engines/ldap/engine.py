@@ -1,0 +1,157 @@
+"""An ldap mount and its connections to the directory."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.ldap.records import CONFIG, Config
+from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.errors import BadRequest, NotFound, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
+from strongroom_node.sdk.ldap.directory import IDLE_MAX, Directory
+from strongroom_node.sdk.ldap.results import ResultCode, describe_result
+from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_storage.crypto.entropy import random_base62
+
+T = TypeVar("T")
+
+CONNECT_SECONDS_MAX: Final = 5.0
+RESPONSE_SECONDS_MAX: Final = 10.0
+"""Limits of the configured timeouts. A client is waiting, and a change must end before a failover completes."""
+
+PASSWORD_CHARACTERS: Final = 64
+PASSWORD_ATTEMPTS_MAX: Final = 20
+"""Passwords that are generated from a policy in search of one that LDIF can hold."""
+
+
+class ChangeRejected(BadRequest):
+    """The directory returned an error result, so the request had no effect."""
+
+    def __init__(self, action: str, result: DirectoryErrorResult, secret: str = "") -> None:
+        """Describe the result. `secret` is a password in the request, which the directory may quote."""
+        super().__init__(f"the directory refuses to {action}: {describe_result(result, secret)}")
+        self.result = result
+
+
+class LDAPSecretsEngine(Engine):
+    """An ldap mount. Only the active node connects to the directory."""
+
+    def __init__(self, context: MountContext) -> None:
+        super().__init__(context)
+        self._directory: Directory | None = None
+        self._slots = asyncio.Semaphore(IDLE_MAX)
+        self._is_closed = False
+
+    def get_config(self) -> Config:
+        """Return the configuration. Raises BadRequest if there is none."""
+        config = CONFIG.get(self.view)
+        if config is None:
+            raise BadRequest(f"missing LDAP configuration: write {self.mount.path}config first")
+        return config
+
+    def generate_password(self) -> str:
+        """Generate a password that is literal in LDIF: printable, without a space at either end. Raises BadRequest."""
+        config = self.get_config()
+        if not config.password_policy:
+            return random_base62(config.length or PASSWORD_CHARACTERS)
+        for _ in range(PASSWORD_ATTEMPTS_MAX):
+            try:
+                password = self.system.generate_password(config.password_policy)
+            except NotFound:
+                raise BadRequest(f'password policy "{config.password_policy}" does not exist') from None
+            if password.isprintable() and password == password.strip() and not password.startswith((":", "<")):
+                return password
+        raise BadRequest(
+            f'password policy "{config.password_policy}" generates passwords that have control characters, start '
+            'with ":" or "<", or have a space at either end'
+        )
+
+    async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
+        """Run `work` as the bind account. `operation` labels the metrics. Unless `is_change`, it may run twice.
+
+        Raises SystemUnreachable, SystemRejected if the bind fails, and DirectoryErrorResult.
+        """
+
+        async def bind_and_work(connection: Connection) -> T:
+            config = self.get_config()  # read last, because a root rotation may have ended during the wait
+            await _bind(connection, config.bind_name, (config.passwords.given.password, config.passwords.next))
+            return await work(connection)
+
+        health = self.system.connection()
+        is_queued = self._slots.locked()
+        with health.waiting():
+            await self._slots.acquire()
+        try:
+            if is_queued:
+                health.require()  # do not repeat the timeouts of the calls ahead
+            with health.asking(operation):
+                return await _run(self._get_directory(), bind_and_work, is_change=is_change)
+        finally:
+            self._slots.release()
+            if self._is_closed:
+                await self.close()
+
+    async def close(self) -> None:
+        """Close the idle connections."""
+        self._is_closed = True
+        if self._directory is not None:
+            self._directory.close()
+
+    def _get_directory(self) -> Directory:
+        settings = _limit_timeouts(self.get_config().settings)
+        if self._directory is None or self._directory.settings != settings:
+            if self._directory is not None:
+                self._directory.close()
+            self._directory = Directory(settings)
+        return self._directory
+
+
+async def is_bind_accepted(config: Config, password: str) -> bool:
+    """Return whether the bind account has this password. `config` need not be stored. Raises SystemUnreachable."""
+    directory = Directory(_limit_timeouts(config.settings))
+    try:
+        await _run(directory, lambda connection: _bind(connection, config.bind_name, (password,)), is_change=False)
+    except SystemRejected:
+        return False
+    finally:
+        directory.close()
+    return True
+
+
+def _limit_timeouts(settings: Settings) -> Settings:
+    return replace(
+        settings,
+        connection_timeout=min(settings.connection_timeout or CONNECT_SECONDS_MAX, CONNECT_SECONDS_MAX),
+        request_timeout=min(settings.request_timeout or RESPONSE_SECONDS_MAX, RESPONSE_SECONDS_MAX),
+    )
+
+
+def _is_outage(error: DirectoryFailed) -> bool:
+    return not isinstance(error, DirectoryErrorResult) or error.code in {ResultCode.BUSY, ResultCode.UNAVAILABLE}
+
+
+async def _run(directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_change: bool) -> T:
+    try:
+        return await directory.run(work, is_change=is_change)
+    except DirectoryFailed as error:
+        if not _is_outage(error):
+            raise
+        url, reason = directory.settings.url, str(error)
+        raise SystemUnreachable(reason if "://" in reason else f"{url}: {reason}") from None
+
+
+async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> None:
+    """Bind with the first password that works: during a root rotation, the current or the pending one."""
+    reason = ""
+    for password in filter(None, passwords):
+        try:
+            await connection.bind(name, password)
+        except DirectoryErrorResult as error:
+            if _is_outage(error):
+                raise
+            reason = describe_result(error, password)
+        else:
+            return
+    raise SystemRejected(f"the directory rejects the bind as {name}: {reason}")

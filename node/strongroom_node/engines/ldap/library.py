@@ -1,0 +1,145 @@
+"""Library sets: existing accounts that callers check out. Each gets a new password when it joins a set."""
+
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from strongroom_node.engines.ldap.accounts import (
+    ACCOUNT_NAME_CHARACTERS_MAX,
+    AccountRotation,
+    find_managed_account,
+    normalize_dn,
+)
+from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
+from strongroom_node.engines.ldap.records import (
+    ACCOUNTS,
+    DAY_SECONDS,
+    SETS,
+    LibraryAccount,
+    LibrarySet,
+    declare_folder_path,
+    hash_name,
+)
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.fields import Bool, Duration, Name, StringList
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RotationScheduler
+from strongroom_node.sdk.tasks import TaskType
+from strongroom_storage.transaction import Transaction
+
+ACCOUNTS_MAX: Final = 250
+"""Maximum accounts of one set, which one request writes and rotates. Sets usually have fewer than 20."""
+
+_ACTIONS: Final = ("/status", "/check-in", "/check-out")
+
+SCHEDULER: Final = RotationScheduler("rotate-account", ACCOUNTS, noun="account")
+
+
+async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: str = "", is_task: bool = False) -> None:
+    """Rotate an account's password if it needs one, or to end the check-out with this ID if that is still open."""
+    async with SCHEDULER.get_lock(engine, key):
+        account = ACCOUNTS.get(engine.view, key)
+        if account is None:
+            return
+        if check_out_id and (account.check_out is None or account.check_out.id != check_out_id):
+            return
+        if check_out_id or account.needs_rotation:
+            dn = await find_managed_account(engine, account.passwords.given.username)
+            store = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
+            await AccountRotation(engine, dn, store).run(account.passwords)
+
+
+def _update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
+    library = apply_request_fields(before or LibrarySet(), request)
+    names = tuple(dict.fromkeys(library.service_account_names))
+    if not names:
+        raise BadRequest('"service_account_names" must be provided')
+    if not all(0 < len(name) <= ACCOUNT_NAME_CHARACTERS_MAX for name in names):
+        raise BadRequest(f"a service account name must have 1 to {ACCOUNT_NAME_CHARACTERS_MAX} characters")
+    if 0 < library.max_ttl < library.ttl:
+        raise BadRequest(f"max_ttl ({library.max_ttl:.0f} seconds) may not be less than ttl ({library.ttl:.0f} seconds)")
+    return msgspec.structs.replace(library, service_account_names=names)
+
+
+async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    """Create or update a set, and set the passwords of its new accounts. A task retries those that fail."""
+    name = SETS.key(request)
+    if name.startswith("manage/") or name.endswith(_ACTIONS):
+        raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_ACTIONS)}")
+    with engine.view.transaction() as tx:  # on a standby, this forwards the request before the directory is contacted
+        before = SETS.get(tx, name)
+    library = _update_set(before, request)
+    previous_names = before.service_account_names if before else ()
+    added: dict[str, LibraryAccount] = {}
+    for username in library.service_account_names:
+        if username not in previous_names:
+            engine.system.connection().require()
+            entry = normalize_dn(await find_managed_account(engine, username))
+            added[username] = LibraryAccount(set_name=name, entry=entry, passwords=Passwords(given=Account(username=username)))
+    with engine.view.transaction() as tx:
+        if SETS.get(tx, name) != before:
+            raise Unavailable("the set was modified concurrently")
+        for username in set(previous_names).difference(library.service_account_names):
+            _remove_account(engine, tx, username)
+        for username, account in added.items():
+            if ACCOUNTS.get(tx, hash_name(username)) is not None:
+                raise BadRequest(f'"{username}" is already managed by the secrets engine')
+            SCHEDULER.put(engine, tx, hash_name(username), account)
+        SETS.put(tx, name, before, library)
+    await tx.commit()
+    errors: list[str] = []
+    for username in library.service_account_names:
+        try:
+            await rotate_account(engine, hash_name(username))
+        except BadRequest as error:
+            errors.append(f'the set is stored, but "{username}" is unavailable until a retry succeeds: {error}')
+    if errors:
+        raise BadRequest(*errors)
+    return None
+
+
+def _remove_account(engine: LDAPSecretsEngine, tx: Transaction, username: str) -> None:
+    account = ACCOUNTS.get(tx, hash_name(username))
+    if account is not None and account.check_out is not None:
+        raise BadRequest(f'"{username}" can\'t be deleted because it is currently checked out')
+    SCHEDULER.put(engine, tx, hash_name(username), None)
+
+
+async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+    """Delete a set, unless one of its accounts is checked out. The accounts keep their passwords."""
+    name = SETS.key(request)
+    with engine.view.transaction() as tx:
+        library = SETS.get(tx, name)
+        if library is not None:
+            for username in library.service_account_names:
+                _remove_account(engine, tx, username)
+            SETS.put(tx, name, library, None)
+    await tx.commit()
+    return None
+
+
+ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(rotate_account, is_task=True)))
+
+PATHS = (
+    *SETS.paths(
+        "library/{name+}",
+        fields={
+            "name": Name("Name of the set."),
+            "service_account_names": StringList("Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX),
+            "ttl": Duration("Longest check-out without a renewal.", default=int(DAY_SECONDS), common=True),
+            "max_ttl": Duration("Longest check-out, including renewals.", default=int(DAY_SECONDS)),
+            "disable_check_in_enforcement": Bool("Whether callers other than the borrower may check an account in."),
+        },
+        describe=msgspec.structs.asdict,
+        write=_write,
+        delete=_delete,
+        has_create=True,
+        help="Manage sets of accounts that callers check out.",
+        list_help="List library sets.",
+    ),
+    declare_folder_path(SETS, "List the library sets in a folder."),
+)

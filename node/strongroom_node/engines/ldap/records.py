@@ -1,0 +1,185 @@
+"""The stored records of an ldap mount."""
+
+import hashlib
+from functools import partial
+from typing import Any, Final, Self
+
+import msgspec
+
+from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
+from strongroom_node.sdk.fields import PAGE_FIELDS, Name
+from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.sdk.names import NAME_CHARACTERS_MAX, is_name
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.records import ROLES_MAX, Records
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.rotation import Account, Passwords
+from strongroom_node.sdk.rotation_schedule import RESUME_DELAY_SECONDS, RotationTimes
+from strongroom_storage.transaction import Transaction
+
+DAY_SECONDS: Final = 86400.0
+
+
+class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The connection to the directory. The bind account's password is in `passwords`, not in `settings`."""
+
+    settings: Settings = Settings()
+    passwords: Passwords = Passwords(given=Account(username=""))
+    schema: str = "openldap"
+    credential_type: str = "password"
+    password_policy: str = ""
+    length: int = 0
+    skip_static_role_import_rotation: bool = False
+    rotation_period: float = 0.0
+    rotation_schedule: str = ""
+    rotation_window: float = 0.0
+    disable_automated_rotation: bool = False
+
+    @property
+    def bind_name(self) -> str:
+        """Return the name to bind as: `binddn`, with `upndomain` if it is a bare account name."""
+        name, domain = self.settings.binddn, self.settings.upndomain
+        return f"{name}@{domain}" if domain and not set(name).intersection("=@\\") else name
+
+    @property
+    def rotation_times(self) -> RotationTimes:
+        """Return when the bind account's password is rotated."""
+        if self.disable_automated_rotation:
+            return RotationTimes()
+        return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
+
+    def with_rotation_step(self, passwords: Passwords) -> Self:
+        """Return the configuration after one step of a root rotation."""
+        return msgspec.structs.replace(self, passwords=passwords)
+
+
+class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A role for dynamic accounts. The LDIF templates are stored as text, even if they were provided in base64."""
+
+    creation_ldif: str = ""
+    deletion_ldif: str = ""
+    rollback_ldif: str = ""
+    username_template: str = ""
+    default_ttl: float = 0.0
+    max_ttl: float = 0.0
+
+
+class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An existing account whose password is rotated. `entry` is its normalized DN when the role was created."""
+
+    username: str = ""
+    dn: str = ""
+    entry: str = ""
+    rotation_period: float = 0.0
+    rotation_schedule: str = ""
+    rotation_window: float = 0.0
+    passwords: Passwords = Passwords(given=Account(username=""))
+    last_password: str = ""
+
+    @property
+    def rotation_times(self) -> RotationTimes:
+        """Return when the password is rotated."""
+        return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
+
+    def with_rotation_step(self, passwords: Passwords) -> Self:
+        """Return the role after one step of a rotation."""
+        is_replaced = passwords.given != self.passwords.given
+        last_password = self.passwords.given.password if is_replaced else self.last_password
+        return msgspec.structs.replace(self, passwords=passwords, last_password=last_password)
+
+    def __repr__(self) -> str:
+        """Omit the passwords."""
+        return f"<StaticRole {self.username}>"
+
+
+class LibrarySet(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Accounts that callers check out one at a time. A TTL of 0 selects the mount's."""
+
+    service_account_names: tuple[str, ...] = ()
+    ttl: float = DAY_SECONDS
+    max_ttl: float = DAY_SECONDS
+    disable_check_in_enforcement: bool = False
+
+
+class CheckOut(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One loan of an account. `id` is also in its lease, and `token` is a hash that identifies the borrower's token."""
+
+    id: str
+    token: str
+    entity_id: str = ""
+
+
+class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An account of a library set. `entry` is its normalized DN when it was added."""
+
+    set_name: str
+    entry: str
+    passwords: Passwords
+    check_out: CheckOut | None = None
+
+    @property
+    def needs_rotation(self) -> bool:
+        """Return whether the stored password may not work, because a rotation is pending or none has run."""
+        return bool(self.passwords.next or not self.passwords.changed_at)
+
+    @property
+    def is_available(self) -> bool:
+        """Return whether the account can be checked out."""
+        return self.check_out is None and not self.needs_rotation
+
+    @property
+    def rotation_times(self) -> RotationTimes:
+        """Return a period only until the first password is set. Afterwards, only a check-in starts a rotation."""
+        return RotationTimes(0.0 if self.passwords.changed_at else RESUME_DELAY_SECONDS)
+
+    def with_rotation_step(self, passwords: Passwords) -> Self:
+        """Return the account after one step of a rotation. A check-out ends when its password is replaced."""
+        is_replaced = passwords.given != self.passwords.given
+        return msgspec.structs.replace(self, passwords=passwords, check_out=None if is_replaced else self.check_out)
+
+
+def hash_name(name: str) -> str:
+    """Return a storage key for a name of any length, with any characters."""
+    return hashlib.sha256(name.encode()).hexdigest()
+
+
+def validate_nested_name(name: str) -> str:
+    """Return a name that may have folders, such as `team/app`. Raises UnsupportedPath if it is invalid."""
+    if len(name) > NAME_CHARACTERS_MAX or not all(map(is_name, name.split("/"))):
+        raise UnsupportedPath
+    return name
+
+
+def _index_managed_entry(
+    tx: Transaction, _key: str, before: StaticRole | LibraryAccount | None, after: StaticRole | LibraryAccount | None
+) -> None:
+    """Allow one static role or library account per entry: two would overwrite each other's passwords."""
+    if before is not None:
+        tx.delete(f"managed/{hash_name(before.entry)}")
+    if after is not None:
+        key = f"managed/{hash_name(after.entry)}"
+        if tx.get(key) is not None:
+            raise BadRequest(f'"{after.passwords.given.username}" is already managed by the secrets engine')
+        tx.put(key, b"1")
+
+
+CONFIG: Final = Records("config", Config)
+ROLES: Final = Records("role/", Role, key=validate_nested_name, count_max=ROLES_MAX)
+STATIC_ROLES: Final[Records[StaticRole]] = Records(
+    "static-role/", StaticRole, key=validate_nested_name, on_change=_index_managed_entry, count_max=ROLES_MAX
+)
+SETS: Final = Records("library/", LibrarySet, key=validate_nested_name, count_max=ROLES_MAX)
+ACCOUNTS: Final[Records[LibraryAccount]] = Records("account/", LibraryAccount, on_change=_index_managed_entry)
+"""Keyed by `hash_name` of the account's name."""
+
+
+def declare_folder_path(records: Records[Any], summary: str) -> Path:
+    """Declare the path that lists one folder of nested names. The URL has the same prefix as the storage."""
+    fields = {"path": Name("Folder to list."), **PAGE_FIELDS}
+    return Path(f"{records.folder}{{path+}}", fields=fields, list=partial(_list_folder, records), help=summary)
+
+
+async def _list_folder(records: Records[Any], engine: Any, request: Request) -> Response | None:
+    folder = f"{records.folder}{validate_nested_name(request.fields['path'])}/"
+    return listing(engine.view.list_page(folder, *request.page))

@@ -1,0 +1,42 @@
+"""Rotate the password of the bind account."""
+
+from functools import partial
+from typing import Final
+
+from strongroom_node.engines.ldap.accounts import AccountRotation, find_by_bind_name
+from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
+from strongroom_node.engines.ldap.records import CONFIG
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.rotation_schedule import RotationScheduler
+from strongroom_node.sdk.tasks import TaskType
+
+TASK_NAME: Final = "binddn"
+SCHEDULER: Final = RotationScheduler("rotate-root", CONFIG, noun="configuration")
+
+
+async def _rotate(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False) -> None:
+    async with SCHEDULER.get_lock(engine, name):
+        config = engine.get_config()
+        dn = await find_by_bind_name(engine, config.bind_name)
+        store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
+        await AccountRotation(engine, dn, store, is_root=True).run(config.passwords)
+
+
+async def _rotate_now(engine: LDAPSecretsEngine, _request: Request) -> Response | None:
+    engine.system.connection().require()
+    await _rotate(engine, TASK_NAME)
+    return None
+
+
+ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
+
+PATHS = (
+    Path(
+        "rotate-root",
+        update=_rotate_now,
+        where=Where.ACTIVE,
+        help="Rotate the password of binddn. Afterwards, only this mount knows it.",
+    ),
+)

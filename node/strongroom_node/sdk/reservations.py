@@ -1,0 +1,74 @@
+"""Reserve the names of external objects for one lease, in systems where an object cannot show who created it.
+
+Revocation deletes objects by name, and the second revocation of an intent runs minutes later. If a template generates a
+name twice, that would delete another lease's object. An engine therefore checks that the objects do not exist, reserves
+their names together with the intent, and deletes only objects whose names are still reserved for the lease:
+
+    reservation = Reservation(intent.lease_id, names)
+    secret.internal.update(reservation.encode())
+    async with Creation(intent, on_begin=partial(reservation.acquire, engine), on_drop=reservation.release):
+        ...
+
+    SECRET = SecretType("user", revoke, drop=release_reservation)
+"""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Self
+
+from strongroom_node.sdk.engine import Engine
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.transaction import Transaction
+
+
+@dataclass(frozen=True, slots=True)
+class Reservation:
+    """The names of the objects that are created for one lease, each in a canonical spelling."""
+
+    lease_id: str
+    names: Sequence[str]
+
+    @classmethod
+    def decode(cls, internal: Mapping[str, Any]) -> Self:
+        """Read the reservation from a lease's internal data."""
+        return cls(internal["reserved_for"], internal["reserved"])
+
+    def encode(self) -> dict[str, Any]:
+        """Return the entries for the lease's internal data."""
+        return {"reserved_for": self.lease_id, "reserved": list(self.names)}
+
+    def acquire(self, engine: Engine, tx: Transaction) -> None:
+        """Reserve all names. Raises BadRequest if another lease has one of them."""
+        for name in self.names:
+            key = _build_key(name)
+            holder = tx.get(key)
+            # A forced revocation leaves its reservations behind. `has_lease` does not see a lease that is in flight.
+            if holder is not None and (engine.view.get(key) != holder or engine.system.has_lease(holder.decode())):
+                raise BadRequest(f"{name} belongs to another lease; the name template needs (random 10) or (uuid)")
+            tx.put(key, self.lease_id.encode())
+
+    def holds(self, engine: Engine, name: str) -> bool:
+        """Return whether a name is reserved for this lease."""
+        return engine.view.get(_build_key(name)) == self.lease_id.encode()
+
+    def release(self, tx: Transaction) -> None:
+        """Release the names that are still reserved for this lease."""
+        for key in map(_build_key, self.names):
+            if tx.get(key) == self.lease_id.encode():
+                tx.delete(key)
+
+    async def give_up(self, engine: Engine, name: str) -> None:
+        """Release one name, because the external system reports an object of that name that is not ours."""
+        with engine.view.transaction() as tx:
+            Reservation(self.lease_id, (name,)).release(tx)
+        await tx.commit()
+
+
+def release_reservation(tx: Transaction, internal: Mapping[str, Any]) -> None:
+    """Release a lease's names when the lease is deleted; for `SecretType.drop`."""
+    Reservation.decode(internal).release(tx)
+
+
+def _build_key(name: str) -> str:
+    return f"reserved/{hashlib.sha256(name.encode()).hexdigest()}"
