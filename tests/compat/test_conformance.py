@@ -50,10 +50,12 @@ AREAS = (
     "audit",
     "cert-auth",
     "ldap-auth",
+    "ldap-secrets",
     "radius-auth",
     "transit-vectors",
     "transit-interop",
     "kubernetes-auth",
+    "kubernetes-secrets",
     "totp",
     "ssh",
 )
@@ -71,7 +73,7 @@ def replay(area: str, report: Path, *server: str) -> None:
     """Run an area against a server, and compare what differs with what is known to."""
     with (
         running_upstream() if area in CALLS_OUT else nullcontext() as upstream,
-        running_slapd() if area == "ldap-auth" else nullcontext() as directory,
+        running_slapd() if area.startswith("ldap-") else nullcontext() as directory,
         running_postgres() if area == "database" else nullcontext() as database,
     ):
         answer = subprocess.run(

@@ -35,11 +35,12 @@ LEFT_OUT = (
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
     "/consul/(config/access|creds)(/|$)",
     "/auth/azure/(login|rotate-root)$",
+    "^/(kubernetes|ldap)/config$",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
 METHODS = ("approle", "aws", "azure", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
-ENGINES = ("aws", "consul", "database", "pki", "rabbitmq", "ssh", "totp", "transit")
+ENGINES = ("aws", "consul", "database", "kubernetes", "ldap", "pki", "rabbitmq", "ssh", "totp", "transit")
 
 
 @pytest.fixture

@@ -120,6 +120,11 @@ def list_largest_requests():
 
     vhosts = {f"vhost-{number}": {"configure": ".*", "write": ".*", "read": ".*"} for number in range(3_800)}
     yield "rabbitmq/roles/large", {"vhosts": json.dumps(vhosts)}
+    ldif = "dn: cn={{.Username}}\n" + "description: {{.RoleName}} of {{.DisplayName}}\n" * 1_300
+    yield "ldap/role/large", dict.fromkeys(("creation_ldif", "deletion_ldif", "rollback_ldif"), ldif)
+    rules = "rules:\n" + '- {apiGroups: [""], resources: [pods], verbs: [get]}\n' * 1_200
+    namespaces = [f"team-{number}" for number in range(5_000)]
+    yield "kubernetes/roles/large", {"generated_role_rules": rules, "allowed_kubernetes_namespaces": namespaces}
     statements = [{"Effect": "Allow", "Action": "s3:*", "Resource": f"r{number}"} for number in range(2_000)]
     yield "aws/roles/large", {"credential_type": "iam_user", "policy_document": json.dumps({"Statement": statements})}
     grants = [f'GRANT SELECT ON table_{number} TO "{{{{name}}}}";' for number in range(999)]

@@ -1,9 +1,11 @@
-"""The part of a Kubernetes API that logins need: TokenReview and namespaces. It signs its service accounts' tokens itself.
+"""The parts of a Kubernetes API that logins and the secrets engine need. It signs its service accounts' tokens itself.
 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/
 """
 
 import json
+import re
+import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -89,6 +91,60 @@ class FakeCluster(FakeVault):
             return {"user": {}, "error": "invalid bearer token"}
         user = {"username": account["username"], "uid": account["uid"], "groups": ["system:serviceaccounts"]}
         return {"authenticated": True, "user": user} | ({"audiences": audiences} if self.knows_audiences else {})
+
+
+class FakeObjectStore(FakeVault):
+    """An API that stores objects and issues tokens for up to a day. It authorizes every request."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.objects: dict[str, dict[str, Any]] = {}
+
+    def respond(self, asked: Asked) -> Answer:
+        path, _, query = asked.path.partition("?")
+        if asked.headers.get("Authorization") == "Bearer wrong":
+            return _fail(401, "Unauthorized")
+        if asked.method == "POST":
+            return (
+                self._issue_token(path, asked.json)
+                if path.endswith("/token")
+                else self._create(path, asked.json, query)
+            )
+        if asked.method == "GET" and path.endswith(("serviceaccounts", "roles", "rolebindings")):
+            items = [item for key, item in self.objects.items() if key.rpartition("/")[0] == path]
+            return _json(200, {"kind": "List", "items": items})
+        if path not in self.objects:
+            return _fail(404, "not found")
+        stored = self.objects[path]
+        if asked.method == "DELETE":
+            if asked.json and asked.json["preconditions"]["uid"] != stored["metadata"]["uid"]:
+                return _fail(409, "Precondition failed: UID in precondition")
+            del self.objects[path]
+        return _json(200, stored)
+
+    def _create(self, collection: str, body: dict[str, Any], query: str) -> Answer:
+        path = f"{collection}/{body['metadata']['name']}"
+        namespace = re.search("/namespaces/[^/]+", collection)
+        if namespace and f"/api/v1{namespace[0]}" not in self.objects:
+            return _fail(404, "namespaces not found")
+        if path in self.objects:
+            return _fail(409, f"{path} already exists")
+        created = {"kind": "Object", **body, "metadata": {**body["metadata"], "uid": str(uuid.uuid4())}}
+        if query != "dryRun=All":
+            self.objects[path] = created
+        return _json(201, created)
+
+    def _issue_token(self, path: str, body: dict[str, Any]) -> Answer:
+        if path.removesuffix("/token") not in self.objects:
+            return _fail(404, "serviceaccounts not found")
+        spec = body["spec"] | {"expirationSeconds": min(body["spec"].get("expirationSeconds", 3600), 86400)}
+        claims = {"aud": spec.get("audiences") or [AUDIENCE], "iat": 1, "exp": 1 + spec["expirationSeconds"]}
+        token = jwt.encode({"alg": "RS256"}, claims, signing_key())
+        return _json(201, {"kind": "TokenRequest", "spec": spec, "status": {"token": token}})
+
+
+def _fail(status: int, message: str) -> Answer:
+    return _json(status, {"kind": "Status", "status": "Failure", "message": message, "code": status})
 
 
 def _json(status: int, body: dict[str, Any]) -> Answer:

@@ -14,8 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import trustme
+import yaml
 from joserfc.jwk import RSAKey
 from support.conda import find_program
+from support.manual import PROJECT
 from support.server import START_SECONDS_MAX, clean_environment, free_port, stop
 
 ADMIN_TOKEN = "admin"
@@ -143,10 +145,10 @@ class Kubernetes:
     def address(self) -> str:
         return f"https://127.0.0.1:{self.port}"
 
-    def call(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+    def call(self, method: str, path: str, body: Any = None, token: str = ADMIN_TOKEN) -> tuple[int, Any]:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.load_verify_locations(cadata=self.ca_pem)
-        return request_json(method, self.address + path, body, {"Authorization": f"Bearer {ADMIN_TOKEN}"}, tls)
+        return request_json(method, self.address + path, body, {"Authorization": f"Bearer {token}"}, tls)
 
     def create(self, path: str, name: str, metadata: dict[str, Any] | None = None, **body: Any) -> dict[str, Any]:
         status, created = self.call("POST", path, {"metadata": {"name": name, **(metadata or {})}, **body})
@@ -177,6 +179,21 @@ class Kubernetes:
         reviews = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
         wait_until(lambda: self.call("POST", reviews, {"spec": spec})[1]["status"]["allowed"])
 
+    def create_engine_account(self, namespace: str) -> str:
+        """Create an account with the permissions that the secrets engine's manual lists, and return its token."""
+        token, rbac = self.create_account(namespace, "vault"), "rbac.authorization.k8s.io"
+        manual = (PROJECT / "docs/reference/engines/kubernetes.md").read_text()
+        rules = yaml.safe_load(manual.partition("```yaml\n")[2].partition("```")[0])["rules"]
+        self.create(f"/apis/{rbac}/v1/clusterroles", f"{namespace}-vault", rules=rules)
+        self.create(
+            f"/apis/{rbac}/v1/clusterrolebindings",
+            f"{namespace}-vault",
+            roleRef={"apiGroup": rbac, "kind": "ClusterRole", "name": f"{namespace}-vault"},
+            subjects=[{"kind": "ServiceAccount", "namespace": namespace, "name": "vault"}],
+        )
+        wait_until(lambda: self.call("GET", f"/api/v1/namespaces/{namespace}", token=token)[0] == 200)
+        return token
+
 
 @contextmanager
 def running_kubernetes() -> Iterator[Kubernetes]:
@@ -192,6 +209,7 @@ def running_kubernetes() -> Iterator[Kubernetes]:
         api_server = f"""--etcd-servers={clients} --bind-address=127.0.0.1 --advertise-address=127.0.0.1
             --secure-port={cluster.port} --endpoint-reconciler-type=none --service-cluster-ip-range=10.0.0.0/24
             --tls-cert-file=server.pem --tls-private-key-file=server.pem --authorization-mode=RBAC
+            --service-account-max-token-expiration=24h
             --token-auth-file=tokens --service-account-issuer={cluster.address}
             --service-account-key-file=accounts.pem --service-account-signing-key-file=accounts.pem"""
         with (

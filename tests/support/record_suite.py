@@ -106,6 +106,20 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "roles/{name}": {"credential_type": "iam_user", "iam_groups": ["dev"], "iam_tags": {"team": "a"}},
         "static-roles/{name}": "AWS is asked for the user",
     },
+    "secrets/kubernetes": {
+        "config": {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "s3cret"},
+        "roles/{name}": {
+            "allowed_kubernetes_namespaces": ["shop"],
+            "service_account_name": "app",
+            "token_max_ttl": 900,
+        },
+    },
+    "secrets/ldap": {
+        "config": {"url": "ldap://127.0.0.1:1", "binddn": "cn=vault", "bindpass": "s3cret", "schema": "ad"},
+        "library/{name+}": "the directory is searched for the accounts",
+        "role/{name+}": {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"},
+        "static-role/{name+}": "the directory is searched for the account",
+    },
     "ssh": {
         "config/ca": "written once, until it is deleted",
         "config/zeroaddress": "names roles that must be there",
@@ -125,7 +139,7 @@ def record_paths(paths: tuple[Path, ...]) -> Iterator[Path]:
     """The paths that read and write records which are declared as `Records`."""
     for before, path in pairwise((Path(""), *paths)):
         is_listed = _is_declared(before) and path.pattern.startswith(before.pattern + "/{")
-        if path.read is not None and path.list is None and (is_listed or _is_declared(path)):
+        if path.read is not None and (is_listed or (path.list is None and _is_declared(path))):
             yield path
 
 

@@ -23,6 +23,12 @@ include {etc}/schema/core.schema
 include {etc}/schema/cosine.schema
 include {etc}/schema/nis.schema
 include {etc}/schema/inetorgperson.schema
+attributetype ( 1.2.840.113556.1.4.90 NAME 'unicodePwd' SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )
+attributetype ( 1.2.840.113556.1.4.656 NAME 'userPrincipalName' SUP name )
+attributetype ( 1.1.2.1.1 NAME 'racfid' SUP name )
+attributetype ( 1.1.2.1.2 NAME 'racfPassword' SUP name )
+attributetype ( 1.1.2.1.3 NAME 'racfPassPhrase' SUP name )
+attributetype ( 1.1.2.1.4 NAME 'racfAttributes' SUP name )
 modulepath {modules}
 moduleload back_mdb
 pidfile {home}/pid
@@ -37,6 +43,9 @@ suffix "{base}"
 rootdn "{admin}"
 rootpw {password}
 directory {home}/db
+access to dn.subtree="ou=managed,{base}" attrs=userPassword,unicodePwd,racfPassword,racfPassPhrase
+  by self write by dn.regex="^cn=vault,.+$" write by anonymous auth by * none
+access to dn.subtree="ou=managed,{base}" by dn.regex="^cn=vault,.+$" write by * read
 access to attrs=userPassword by self write by anonymous auth by * none
 access to * by * read
 """
@@ -59,7 +68,7 @@ class Directory:
 
 def tree() -> str:
     """As `helpers/slapd.sh` of the recordings has it, and below `ou=more` what only our tests need."""
-    parts = [ROOT, *(FOLDER.format(name, BASE) for name in ("people", "groups", "svc", "dynamic", "more"))]
+    parts = [ROOT, *(FOLDER.format(name, BASE) for name in ("people", "groups", "svc", "dynamic", "more", "managed"))]
     more, service = f"ou=more,{BASE}", f"ou=svc,{BASE}"
     parts += [_person(name, PEOPLE, uid=".uid", more=f"mail: {name}@example.org\n") for name in ("ann", "bob", "eve")]
     parts += [_person(name, service) for name in ("svc1", "svc2", "svc3", "lib1", "lib2", "twin")]

@@ -1,12 +1,15 @@
 """The pages that are built from path declarations."""
 
+import asyncio
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trustme
 from playwright.sync_api import expect
 from support.browser import limit_cases, unique
 from support.fake_rabbitmq import running_rabbitmq
+from support.managed_directory import create_managed_tree
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry
@@ -25,6 +28,8 @@ ITEMS = {
         },
     ),
     "consul": ("roles", {"consul_policies": "readers"}),
+    "kubernetes": ("roles", {"allowed_kubernetes_namespaces": "shop", "service_account_name": "deployer"}),
+    "ldap": ("role", {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"}),
     "pki": ("roles", {"allowed_domains": "example.org"}),
     "rabbitmq": ("roles", {"tags": "monitoring"}),
     "ssh": ("roles", {"key_type": "ca", "allow_user_certificates": True, "default_user": "deploy"}),
@@ -158,6 +163,37 @@ def test_opening_a_page_creates_no_lease_and_submitting_it_does(tab, api):
         tab.click("Generate")
         expect(tab.page.locator("main dl")).to_contain_text(f"{mount}/creds/app/")
         api.write(f"sys/leases/revoke-prefix/{mount}", sync=True)
+
+
+async def prepare_directory(slapd, api):
+    tree, mount = await create_managed_tree(slapd), api.mount("ldap")
+    api.write(f"{mount}/config", **tree.config)
+    api.write(f"{mount}/static-role/shop/app", username="app", rotation_period="1h")
+    api.write(f"{mount}/library/desk", service_account_names="desk1")
+    return mount
+
+
+def test_an_ldap_password_is_found_in_its_folder_and_an_account_is_checked_out(tab, api, slapd):
+    with ThreadPoolExecutor(1) as pool:  # Playwright's event loop owns this thread
+        mount = pool.submit(asyncio.run, prepare_directory(slapd, api)).result()
+    main = tab.page.locator("main")
+    tab.go(f"{mount}/config")
+    expect(main).to_contain_text(slapd.tls_url)
+    assert not main.locator(".mask").count(), "a response field is not declared"
+    tab.go(f"{mount}/static-role/")
+    tab.click("shop/")
+    expect(main.get_by_text("app", exact=True)).to_be_visible()
+    tab.go(f"{mount}/static-role/shop/app")
+    tab.click("Static cred")
+    expect(main.locator("dl")).to_contain_text("Last password")
+    assert api.read(f"{mount}/static-cred/shop/app")["password"] not in tab.page.content()
+    tab.go(f"{mount}/library/desk")
+    tab.click("Check out")
+    tab.click("Submit")
+    expect(main.locator("dl")).to_contain_text("desk1")
+    api.write(f"{mount}/library/manage/desk/check-in")
+    tab.go(f"{mount}/library/desk/status")
+    expect(main).to_contain_text("available")
 
 
 def test_a_certificate_is_issued_with_its_key_masked(tab):

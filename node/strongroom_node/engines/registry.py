@@ -10,7 +10,9 @@ BUILTIN: Final[dict[str, str]] = {
     "consul": "strongroom_node.engines.consul",
     "cubbyhole": "strongroom_node.engines.cubbyhole",
     "database": "strongroom_node.engines.database",
+    "kubernetes": "strongroom_node.engines.kubernetes",
     "kv": "strongroom_node.engines.kv",
+    "ldap": "strongroom_node.engines.ldap",
     "pki": "strongroom_node.engines.pki",
     "rabbitmq": "strongroom_node.engines.rabbitmq",
     "ssh": "strongroom_node.engines.ssh",
@@ -24,7 +26,7 @@ ALIASES: Final[dict[str, tuple[str, dict[str, str]]]] = {
 }
 """Aliases that clients use as a mount type, with the actual type and the implied options."""
 
-LEGACY_TYPES: Final[dict[str, str]] = {"generic": "kv"}
+LEGACY_TYPES: Final[dict[str, str]] = {"generic": "kv", "openldap": "ldap"}
 """Former names of engines. Unlike an alias, a legacy name remains the type that the mount reports."""
 
 

@@ -3,6 +3,7 @@
 A configuration that declares `variable "aws"` receives the value of the fixture `aws_variable`.
 """
 
+import asyncio
 import socket
 import time
 from contextlib import closing
@@ -22,8 +23,10 @@ from support.conda import find_program
 from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.fake_github import running_github
 from support.gcp import FakeGCP
+from support.managed_directory import create_managed_tree
 from support.mariadb import running_mariadb
 from support.postgres import running_postgres
+from support.real_services import running_kubernetes
 from support.terraform import Terraform
 
 
@@ -172,6 +175,21 @@ def ldap_variable(slapd):
         "userdn": directory.PEOPLE,
         "groupdn": directory.GROUPS,
     }
+
+
+@pytest.fixture
+def ldap_tree_variable(slapd):
+    tree = asyncio.run(create_managed_tree(slapd))
+    return tree.config | tree.role
+
+
+@pytest.fixture(scope="session")
+def kubernetes_api_variable():
+    """An API server whose namespace `shop` has the service account `web`."""
+    with running_kubernetes() as cluster:
+        cluster.create("/api/v1/namespaces", "shop", {"labels": {"team": "shop"}})
+        cluster.create_account("shop", "web")
+        yield {"host": cluster.address, "ca": cluster.ca_pem, "token": cluster.create_engine_account("shop")}
 
 
 @pytest.fixture

@@ -19,8 +19,6 @@ MISSING_ENGINES = {
     "alicloud": ["alicloud_secret_*", "alicloud_access_credentials"],
     "azure": ["azure_secret_*", "azure_*_credentials"],
     "gcp": ["gcp_secret_*", "gcp_oauth2_access_token", "gcp_service_account_key"],
-    "kubernetes": ["kubernetes_secret_*", "kubernetes_service_account_token"],
-    "ldap": ["ldap_secret_*", "ldap_*_credentials"],
     "mongodbatlas": ["mongodbatlas_*"],
     "nomad": ["nomad_*"],
     "terraform": ["terraform_*"],

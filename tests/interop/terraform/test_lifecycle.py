@@ -76,8 +76,10 @@ NOT_IMPORTED = {
     "vault_identity_mfa_pingid": {"settings_file_base64", "username_format"},
     "vault_jwt_auth_backend": {"description", "oidc_client_secret"},
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
+    "vault_kubernetes_secret_backend": {"service_account_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions"},
     "vault_ldap_auth_backend": {"bindpass", "client_tls_cert", "client_tls_key"},
+    "vault_ldap_secret_backend": {"bindpass"},
     "vault_okta_auth_backend": {"token"},
     "vault_pki_secret_backend_key": {"key_bits", "type"},
     "vault_rabbitmq_secret_backend": {

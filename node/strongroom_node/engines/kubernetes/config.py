@@ -6,7 +6,7 @@ from strongroom_node.engines.kubernetes.engine import CONFIG, Config, Kubernetes
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.kubernetes.client import build_base_url
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -57,7 +57,6 @@ PATHS = (
     Path(
         "check",
         read=_check_environment,
-        where=Where.ACTIVE,
-        help="Check that the active node's environment has the address of a Kubernetes API.",
+        help="Check that this node's environment has the address of a Kubernetes API.",
     ),
 )

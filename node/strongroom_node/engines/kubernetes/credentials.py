@@ -5,7 +5,6 @@ only if its name was free and is reserved for the lease, and if it still has the
 """
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
@@ -49,7 +48,9 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     is_cluster_wide = request.get("cluster_role_binding", False)
     if is_cluster_wide and role.kubernetes_role_type == "Role":
         raise BadRequest("a ClusterRoleBinding cannot ref a Role")
-    secret = Secret(TOKEN.name, ttl=request.get("ttl") or role.token_default_ttl, max_ttl=role.token_max_ttl, renewable=False)
+    secret = Secret(
+        TOKEN.name, ttl=request.get("ttl") or role.token_default_ttl, max_ttl=role.token_max_ttl, renewable=False
+    )
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, again_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -60,7 +61,9 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     namespace = await _select_namespace(engine, client, role, request.get("kubernetes_namespace", ""))
     display_name = "" if request.auth is None else request.auth.display_name
     name = role.service_account_name or generate_name(role, display_name, engine.system.now())
-    manifests = [] if role.service_account_name else plan_objects(role, namespace, name, is_cluster_wide=is_cluster_wide)
+    manifests = (
+        [] if role.service_account_name else plan_objects(role, namespace, name, is_cluster_wide=is_cluster_wide)
+    )
     reservation = Reservation(intent.lease_id, [manifest.path for manifest in manifests])
     uids: dict[str, str] = {}
     secret.internal = {"uids": {}, **reservation.encode()}
@@ -71,7 +74,9 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
         undo, on_begin = partial(_delete_objects, engine, reservation, uids), partial(reservation.acquire, engine)
         async with Creation(intent, undo=undo, on_begin=on_begin, on_drop=reservation.release) as creation:
             for manifest in manifests:
-                uids[manifest.path] = await creation.send(partial(_create_object, engine, client, manifest, reservation))
+                uids[manifest.path] = await creation.send(
+                    partial(_create_object, engine, client, manifest, reservation)
+                )
             token, seconds = await creation.send(request_token)
         secret.internal["uids"] = uids
     else:
@@ -176,7 +181,8 @@ PATHS = (
         fields={
             "name": Name("Name of the role.", of="roles"),
             "kubernetes_namespace": Text(
-                "Namespace of the service account. Default: the role's only namespace.", max_length=NAMESPACE_CHARACTERS_MAX
+                "Namespace of the service account. Default: the role's only namespace.",
+                max_length=NAMESPACE_CHARACTERS_MAX,
             ),
             "cluster_role_binding": Bool("Whether to grant a ClusterRole in all namespaces, instead of in one."),
             "ttl": Duration("TTL of the token; at least 10 minutes."),

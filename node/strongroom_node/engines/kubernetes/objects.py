@@ -84,7 +84,9 @@ def parse_rules(text: str) -> tuple[dict[str, list[str]], ...]:
         document = _load_document(text.removeprefix("\ufeff"))
         rules = msgspec.convert(document.get("rules") if isinstance(document, dict) else None, list[PolicyRule] | None)
     except (yaml.YAMLError, RecursionError, ValueError) as error:
-        reason = "the text is neither JSON nor YAML" if isinstance(error, RecursionError) else " ".join(str(error).split())
+        reason = (
+            "the text is neither JSON nor YAML" if isinstance(error, RecursionError) else " ".join(str(error).split())
+        )
         raise BadRequest(f"failed to parse 'generated_role_rules': {reason}") from None
     if not rules:
         raise BadRequest("failed to parse 'generated_role_rules': expected an object with a list of \"rules\"")
@@ -119,7 +121,8 @@ def plan_objects(role: Role, namespace: str, name: str, *, is_cluster_wide: bool
         return Manifest(f"/apis/{_RBAC}/v1{scope}/{kind.lower()}s", header | body)
 
     account = Manifest(
-        f"/api/v1/namespaces/{namespace}/serviceaccounts", {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
+        f"/api/v1/namespaces/{namespace}/serviceaccounts",
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata},
     )
     binding = build_rbac_object(
         "ClusterRoleBinding" if is_cluster_wide else "RoleBinding",

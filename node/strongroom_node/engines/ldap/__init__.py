@@ -10,7 +10,15 @@ ENGINE = EngineType(
     summary="Manages accounts and passwords in an LDAP directory.",
     make=LDAPSecretsEngine,
     # `library/<name>/status` also matches the pattern of a set, so the check-out paths come first.
-    paths=(*config.PATHS, *root.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS, *check_outs.PATHS, *library.PATHS),
+    paths=(
+        *config.PATHS,
+        *root.PATHS,
+        *roles.PATHS,
+        *credentials.PATHS,
+        *static_roles.PATHS,
+        *check_outs.PATHS,
+        *library.PATHS,
+    ),
     secrets=(credentials.ACCOUNT, check_outs.CHECK_OUT),
     tasks=(root.ROTATE, static_roles.ROTATE, library.ROTATE),
     connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),

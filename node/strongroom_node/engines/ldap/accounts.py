@@ -48,7 +48,7 @@ async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = 
 
 
 async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
-    """Return the DN of the account with this DN, user principal name or `DOMAIN\\name`. Raises BadRequest."""
+    """Return the DN of the account with this DN, user principal name or down-level logon name. Raises BadRequest."""
     settings = engine.get_config().settings
     if "=" in name:
         return _require_one(await search_entries(engine, name), f'"{name}"')
@@ -88,13 +88,13 @@ def _require_one(dns: list[str], description: str) -> str:
 class AccountRotation:
     """Implements `sdk.rotation.RotationTarget` for the entry `dn`.
 
-    One request sets a password atomically, so its result is reliable. Only the bind account also has to log in: other
-    accounts may be disabled or locked, and each failed bind would count toward their lockout.
+    One request sets a password atomically, so its result is reliable. Only the bind account also has to log in
+    afterwards: other accounts may be disabled or locked.
     """
 
     engine: LDAPSecretsEngine
     dn: str
-    store: StorePasswords
+    store_step: StorePasswords
     is_root: bool = False
     was_set: bool = False
     refusal: str = ""
@@ -110,13 +110,19 @@ class AccountRotation:
         """Generate a password by the mount's policy."""
         return self.engine.generate_password()
 
+    async def store(self, before: Passwords, after: Passwords) -> None:
+        """Store the record."""
+        await self.store_step(before, after)
+
     async def set_password(self, _username: str, password: str) -> None:
         """Change the password as the bind account."""
         config = self.engine.get_config()
 
         async def change(connection: Connection) -> None:
             await self.engine.system.require_active()
-            await change_password(connection, config.schema, self.dn, password, is_phrase=config.credential_type == "phrase")
+            await change_password(
+                connection, config.schema, self.dn, password, is_phrase=config.credential_type == "phrase"
+            )
 
         try:
             await self.engine.call("rotate", change, is_change=True)

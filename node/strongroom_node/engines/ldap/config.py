@@ -15,9 +15,8 @@ from strongroom_node.engines.ldap.engine import (
     is_bind_accepted,
 )
 from strongroom_node.engines.ldap.records import CONFIG, Config
-from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
-from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -33,40 +32,41 @@ LENGTH_RANGE: Final = range(8, 257)
 """RACF's passwords have 8 characters, and Active Directory's at most 256."""
 
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
-_TLS_NAMES: Final = (
-    "starttls", "insecure_tls", "certificate", "client_tls_cert", "client_tls_key", "tls_min_version", "tls_max_version",
-)  # fmt: skip
 
 _SETTINGS_FIELDS: Final[dict[str, Field]] = {
     "url": Text(settings.FIELDS["url"].description, common=True),
-    "binddn": Text("DN or user principal name of the account that manages others.", common=True, max_length=DN_CHARACTERS_MAX),
+    "binddn": Text(
+        "DN or user principal name of the account that manages others.", common=True, max_length=DN_CHARACTERS_MAX
+    ),
     "bindpass": Text("Password of `binddn`.", secret=True, common=True),
     "userdn": Text("Base DN of the search for accounts by name.", common=True, max_length=DN_CHARACTERS_MAX),
     "userattr": Text("Attribute that holds an account's name. Default: cn, or userPrincipalName for ad."),
     "upndomain": Text("Domain that completes `binddn` to a user principal name."),
     "connection_timeout": Duration(f"Connection timeout for each server; at most {CONNECT_SECONDS_MAX:.0f} s apply."),
     "request_timeout": Duration(f"Timeout of each request; at most {RESPONSE_SECONDS_MAX:.0f} s apply."),
-    **{name: settings.FIELDS[name] for name in (*_TLS_NAMES, "dereference_aliases")},
+    **{name: field for name, field in settings.FIELDS.items() if "tls" in name},
+    **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
 _OWN_FIELDS: Final[dict[str, Field]] = {
     "schema": Text("Kind of directory: openldap, ad or racf.", common=True),
     "credential_type": Text("For racf: password or phrase."),
-    "password_policy": Text("Password policy for all generated passwords.", of="/sys/policies/password"),
+    "password_policy": Text("Password policy for all generated passwords."),
     "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
-    "skip_static_role_import_rotation": Bool("Whether new static roles keep their password until their first rotation."),
+    "skip_static_role_import_rotation": Bool("Whether new static roles skip the initial rotation."),
     "rotation_period": Duration("Time between rotations of `bindpass`."),
     "rotation_schedule": Text("Schedule of rotations of `bindpass`, as a cron expression in UTC."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "disable_automated_rotation": Bool("Whether to suspend the scheduled rotations of `bindpass`."),
 }
-_IGNORED_FIELDS: Final[dict[str, Field]] = {
+_PLACEHOLDER_FIELDS: Final[dict[str, Field]] = {
     **{
         name: Ignored("only the ldap auth method uses it.", default=getattr(settings.Settings(), name, False))
         for name in (*settings.FIELDS, "enable_samaccountname_login")
         if name not in _SETTINGS_FIELDS
     },
     **{name: Ignored("set the TTLs on a role, a library set or the mount.", default=0) for name in ("ttl", "max_ttl")},
-    "rotation_policy": SCHEDULED_ROTATION_FIELDS["rotation_policy"],
+    "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
+    "self_managed": Unsupported("accounts do not rotate their own passwords; set binddn to one that may change them"),
 }
 
 
@@ -146,13 +146,13 @@ async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | No
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**_SETTINGS_FIELDS, **_OWN_FIELDS, **_IGNORED_FIELDS},
+    fields={**_SETTINGS_FIELDS, **_OWN_FIELDS, **_PLACEHOLDER_FIELDS},
     describe=_describe_config,
     write=_write,
     delete=_delete,
     has_create=True,
     answer={
-        **{name: field for name, field in _IGNORED_FIELDS.items() if name in settings.FIELDS},
+        **{name: field for name, field in _PLACEHOLDER_FIELDS.items() if name in settings.FIELDS},
         "last_bind_password_rotation": Text("When `bindpass` was last rotated."),
     },
     help="Configure the connection to the directory.",

@@ -120,7 +120,9 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
     try:
         await _apply(engine, "remove", record, password)
     except ChangeRejected as error:
-        is_value = error.result.code in _VALUE_IS_AS_REQUESTED or error.result.diagnostic.startswith(_MEMBER_NOT_IN_GROUP)
+        is_value = error.result.code in _VALUE_IS_AS_REQUESTED or error.result.diagnostic.startswith(
+            _MEMBER_NOT_IN_GROUP
+        )
         if not is_value and error.result.code != ResultCode.NO_SUCH_OBJECT:
             raise
         # One value that is already gone fails the whole request, and the others would stay.

@@ -75,8 +75,7 @@ class LDAPSecretsEngine(Engine):
         """
 
         async def bind_and_work(connection: Connection) -> T:
-            config = self.get_config()  # read last, because a root rotation may have ended during the wait
-            await _bind(connection, config.bind_name, (config.passwords.given.password, config.passwords.next))
+            await self._bind_as_root(connection)
             return await work(connection)
 
         health = self.system.connection()
@@ -99,6 +98,17 @@ class LDAPSecretsEngine(Engine):
         if self._directory is not None:
             self._directory.close()
 
+    async def _bind_as_root(self, connection: Connection) -> None:
+        config = self.get_config()
+        try:
+            await _bind(connection, config.bind_name, (config.passwords.given.password, config.passwords.next))
+        except SystemRejected:
+            latest = self.get_config()
+            if latest.passwords == config.passwords:
+                raise
+            # A root rotation overtook the bind.
+            await _bind(connection, latest.bind_name, (latest.passwords.given.password, latest.passwords.next))
+
     def _get_directory(self) -> Directory:
         settings = _limit_timeouts(self.get_config().settings)
         if self._directory is None or self._directory.settings != settings:
@@ -108,11 +118,11 @@ class LDAPSecretsEngine(Engine):
         return self._directory
 
 
-async def is_bind_accepted(config: Config, password: str) -> bool:
-    """Return whether the bind account has this password. `config` need not be stored. Raises SystemUnreachable."""
+async def is_bind_accepted(config: Config, name: str, password: str) -> bool:
+    """Return whether an account has this password. `config` need not be stored. Raises SystemUnreachable."""
     directory = Directory(_limit_timeouts(config.settings))
     try:
-        await _run(directory, lambda connection: _bind(connection, config.bind_name, (password,)), is_change=False)
+        await _run(directory, lambda connection: _bind(connection, name, (password,)), is_change=False)
     except SystemRejected:
         return False
     finally:

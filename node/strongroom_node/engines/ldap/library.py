@@ -18,8 +18,8 @@ from strongroom_node.engines.ldap.records import (
     SETS,
     LibraryAccount,
     LibrarySet,
-    declare_folder_path,
     hash_name,
+    with_folders,
 )
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList
@@ -61,7 +61,9 @@ def _update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
     if not all(0 < len(name) <= ACCOUNT_NAME_CHARACTERS_MAX for name in names):
         raise BadRequest(f"a service account name must have 1 to {ACCOUNT_NAME_CHARACTERS_MAX} characters")
     if 0 < library.max_ttl < library.ttl:
-        raise BadRequest(f"max_ttl ({library.max_ttl:.0f} seconds) may not be less than ttl ({library.ttl:.0f} seconds)")
+        raise BadRequest(
+            f"max_ttl ({library.max_ttl:.0f} seconds) may not be less than ttl ({library.ttl:.0f} seconds)"
+        )
     return msgspec.structs.replace(library, service_account_names=names)
 
 
@@ -79,7 +81,9 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
         if username not in previous_names:
             engine.system.connection().require()
             entry = normalize_dn(await find_managed_account(engine, username))
-            added[username] = LibraryAccount(set_name=name, entry=entry, passwords=Passwords(given=Account(username=username)))
+            added[username] = LibraryAccount(
+                set_name=name, entry=entry, passwords=Passwords(given=Account(username=username))
+            )
     with engine.view.transaction() as tx:
         if SETS.get(tx, name) != before:
             raise Unavailable("the set was modified concurrently")
@@ -91,6 +95,11 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
             SCHEDULER.put(engine, tx, hash_name(username), account)
         SETS.put(tx, name, before, library)
     await tx.commit()
+    await _set_first_passwords(engine, library)
+    return None
+
+
+async def _set_first_passwords(engine: LDAPSecretsEngine, library: LibrarySet) -> None:
     errors: list[str] = []
     for username in library.service_account_names:
         try:
@@ -99,7 +108,6 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
             errors.append(f'the set is stored, but "{username}" is unavailable until a retry succeeds: {error}')
     if errors:
         raise BadRequest(*errors)
-    return None
 
 
 def _remove_account(engine: LDAPSecretsEngine, tx: Transaction, username: str) -> None:
@@ -124,12 +132,15 @@ async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | Non
 
 ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(rotate_account, is_task=True)))
 
-PATHS = (
-    *SETS.paths(
+PATHS = with_folders(
+    SETS,
+    SETS.paths(
         "library/{name+}",
         fields={
             "name": Name("Name of the set."),
-            "service_account_names": StringList("Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX),
+            "service_account_names": StringList(
+                "Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX
+            ),
             "ttl": Duration("Longest check-out without a renewal.", default=int(DAY_SECONDS), common=True),
             "max_ttl": Duration("Longest check-out, including renewals.", default=int(DAY_SECONDS)),
             "disable_check_in_enforcement": Bool("Whether callers other than the borrower may check an account in."),
@@ -141,5 +152,4 @@ PATHS = (
         help="Manage sets of accounts that callers check out.",
         list_help="List library sets.",
     ),
-    declare_folder_path(SETS, "List the library sets in a folder."),
 )

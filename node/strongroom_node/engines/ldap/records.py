@@ -1,5 +1,6 @@
 """The stored records of an ldap mount."""
 
+import dataclasses
 import hashlib
 from functools import partial
 from typing import Any, Final, Self
@@ -7,7 +8,7 @@ from typing import Any, Final, Self
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
-from strongroom_node.sdk.fields import PAGE_FIELDS, Name
+from strongroom_node.sdk.fields import PAGE_FIELDS
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.names import NAME_CHARACTERS_MAX, is_name
 from strongroom_node.sdk.path import Path
@@ -174,12 +175,12 @@ ACCOUNTS: Final[Records[LibraryAccount]] = Records("account/", LibraryAccount, o
 """Keyed by `hash_name` of the account's name."""
 
 
-def declare_folder_path(records: Records[Any], summary: str) -> Path:
-    """Declare the path that lists one folder of nested names. The URL has the same prefix as the storage."""
-    fields = {"path": Name("Folder to list."), **PAGE_FIELDS}
-    return Path(f"{records.folder}{{path+}}", fields=fields, list=partial(_list_folder, records), help=summary)
+def with_folders(records: Records[Any], paths: tuple[Path, ...]) -> tuple[Path, ...]:
+    """Return the result of `Records.paths`, extended so that a LIST of a name returns that folder's contents."""
+    top, item = paths
+    return top, dataclasses.replace(item, fields={**item.fields, **PAGE_FIELDS}, list=partial(_list_folder, records))
 
 
 async def _list_folder(records: Records[Any], engine: Any, request: Request) -> Response | None:
-    folder = f"{records.folder}{validate_nested_name(request.fields['path'])}/"
+    folder = f"{records.folder}{records.key(request)}/"
     return listing(engine.view.list_page(folder, *request.page))

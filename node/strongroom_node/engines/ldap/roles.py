@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
-from strongroom_node.engines.ldap.records import ROLES, Role, declare_folder_path
+from strongroom_node.engines.ldap.records import ROLES, Role, with_folders
 from strongroom_node.engines.ldap.templates import LDIF_CHARACTERS_MAX, build_values, generate_username, plan_account
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64
 from strongroom_node.sdk.errors import BadRequest
@@ -15,9 +15,15 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _LDIF_FIELDS: Final = {
-    "creation_ldif": Text("LDIF template that creates an account; may be base64.", common=True, max_length=LDIF_CHARACTERS_MAX),
-    "deletion_ldif": Text("LDIF template that deletes the account; may be base64.", common=True, max_length=LDIF_CHARACTERS_MAX),
-    "rollback_ldif": Text("LDIF template that undoes a failed creation. Default: `deletion_ldif`.", max_length=LDIF_CHARACTERS_MAX),
+    "creation_ldif": Text(
+        "LDIF template that creates an account; may be base64.", common=True, max_length=LDIF_CHARACTERS_MAX
+    ),
+    "deletion_ldif": Text(
+        "LDIF template that deletes the account; may be base64.", common=True, max_length=LDIF_CHARACTERS_MAX
+    ),
+    "rollback_ldif": Text(
+        "LDIF template that undoes a failed creation. Default: `deletion_ldif`.", max_length=LDIF_CHARACTERS_MAX
+    ),
 }
 
 
@@ -48,8 +54,9 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     return None
 
 
-PATHS = (
-    *ROLES.paths(
+PATHS = with_folders(
+    ROLES,
+    ROLES.paths(
         "role/{name+}",
         fields={
             "name": Name("Name of the role."),
@@ -64,5 +71,4 @@ PATHS = (
         help="Manage roles, which create an account for each lease.",
         list_help="List roles.",
     ),
-    declare_folder_path(ROLES, "List the roles in a folder."),
 )

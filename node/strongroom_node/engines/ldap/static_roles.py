@@ -13,9 +13,9 @@ from strongroom_node.engines.ldap.accounts import (
     normalize_dn,
 )
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
-from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, declare_folder_path
+from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, with_folders
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable
-from strongroom_node.sdk.fields import Bool, Duration, Name, Text
+from strongroom_node.sdk.fields import Bool, Duration, Ignored, Name, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -120,7 +120,11 @@ ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_ro
 _NAME: Final = {"name": Name("Name of the static role.", of="static-role")}
 _SHOWN_FIELDS: Final = {
     "username": Text("Name of the account, as in `userattr`.", common=True, max_length=ACCOUNT_NAME_CHARACTERS_MAX),
-    "dn": Text("DN of the account. Without it, `userdn` is searched for the username.", common=True, max_length=DN_CHARACTERS_MAX),
+    "dn": Text(
+        "DN of the account. Without it, `userdn` is searched for the username.",
+        common=True,
+        max_length=DN_CHARACTERS_MAX,
+    ),
     "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
@@ -128,23 +132,32 @@ _SHOWN_FIELDS: Final = {
 _LAST_ROTATION: Final = {"last_vault_rotation": Text("When the password was last rotated.")}
 
 PATHS = (
-    *STATIC_ROLES.paths(
-        "static-role/{name+}",
-        fields={
-            "name": Name("Name of the role."),
-            **_SHOWN_FIELDS,
-            "skip_import_rotation": Bool("Whether a new role leaves the password unchanged until its first rotation."),
-        },
-        describe=_describe_role,
-        write=_write,
-        delete=_delete,
-        has_create=True,
-        watchable=True,
-        answer=_LAST_ROTATION,
-        help="Manage static roles, whose passwords are rotated automatically.",
-        list_help="List static roles.",
+    *with_folders(
+        STATIC_ROLES,
+        STATIC_ROLES.paths(
+            "static-role/{name+}",
+            fields={
+                "name": Name("Name of the role."),
+                **_SHOWN_FIELDS,
+                "skip_import_rotation": Bool(
+                    "Whether a new role leaves the password unchanged until its first rotation."
+                ),
+                "password": Unsupported(
+                    "the bind account sets the password, and does not need the current one", secret=True
+                ),
+                "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
+                "disable_automated_rotation": Unsupported("delete the role, or give it a long rotation_period"),
+            },
+            describe=_describe_role,
+            write=_write,
+            delete=_delete,
+            has_create=True,
+            watchable=True,
+            answer=_LAST_ROTATION,
+            help="Manage static roles, whose passwords are rotated automatically.",
+            list_help="List static roles.",
+        ),
     ),
-    declare_folder_path(STATIC_ROLES, "List the static roles in a folder."),
     Path(
         "static-cred/{name+}",
         fields=_NAME,
@@ -161,7 +174,7 @@ PATHS = (
     ),
     Path(
         "rotate-role/{name+}",
-        fields=_NAME,
+        fields={**_NAME, **dict.fromkeys(("username", "dn"), Ignored("the role names the account."))},
         update=_rotate_now,
         where=Where.ACTIVE,
         help="Rotate the password of a static role now.",

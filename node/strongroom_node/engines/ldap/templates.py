@@ -114,7 +114,7 @@ def _parse_template(template: str) -> Tree:
 
 
 def _printf(layout: str, *arguments: Any) -> Any:
-    """Format like Go, except that `%q` escapes nothing: Active Directory takes the password between quotes literally."""
+    """Format like Go, except that `%q` escapes nothing: Active Directory takes a quoted password literally."""
     return BUILTINS["printf"](_VERB.sub(lambda verb: '"%v"' if verb[0] == "%q" else verb[0], layout), *arguments)
 
 
@@ -126,4 +126,8 @@ def _encode_base64(text: str) -> str:
     return encode_base64(to_bytes(text))
 
 
-_FUNCTIONS: Final[dict[str, Callable[..., Any]]] = {"printf": _printf, "utf16le": _encode_utf16le, "base64": _encode_base64}
+_FUNCTIONS: Final[dict[str, Callable[..., Any]]] = {
+    "printf": _printf,
+    "utf16le": _encode_utf16le,
+    "base64": _encode_base64,
+}

@@ -82,6 +82,11 @@ identity/oidc/role/{} delete=oidc-delete-role get=oidc-read-role post=oidc-write
 identity/oidc/scope get=oidc-list-scopes
 identity/oidc/scope/{} delete=oidc-delete-scope get=oidc-read-scope post=oidc-write-scope
 identity/oidc/token/{} get=oidc-generate-token
+kubernetes/check get=kubernetes-check-configuration
+kubernetes/config delete=kubernetes-delete-configuration get=kubernetes-read-configuration post=kubernetes-configure
+kubernetes/creds/{} post=kubernetes-generate-credentials
+kubernetes/roles get=kubernetes-list-roles
+kubernetes/roles/{} delete=kubernetes-delete-role get=kubernetes-read-role post=kubernetes-write-role
 kv_v1/{} delete=kv-v1-delete get=kv-v1-list post=kv-v1-write
 kv_v2/config get=kv-v2-read-configuration post=kv-v2-configure
 kv_v2/data/{} delete=kv-v2-delete get=kv-v2-read post=kv-v2-write
@@ -90,6 +95,21 @@ kv_v2/destroy/{} post=kv-v2-destroy-versions
 kv_v2/metadata/{} delete=kv-v2-delete-metadata-and-all-versions get=kv-v2-list post=kv-v2-write-metadata
 kv_v2/subkeys/{} get=kv-v2-read-subkeys
 kv_v2/undelete/{} post=kv-v2-undelete-versions
+ldap/config delete=ldap-delete-configuration get=ldap-read-configuration post=ldap-configure
+ldap/creds/{} get=ldap-request-dynamic-role-credentials
+ldap/library get=ldap-library-list
+ldap/library/manage/{}/check-in post=ldap-library-force-check-in
+ldap/library/{} delete=ldap-library-delete get=ldap-library-read post=ldap-library-configure
+ldap/library/{}/check-in post=ldap-library-check-in
+ldap/library/{}/check-out post=ldap-library-check-out
+ldap/library/{}/status get=ldap-library-check-status
+ldap/role get=ldap-list-dynamic-roles
+ldap/role/{} delete=ldap-delete-dynamic-role get=ldap-read-dynamic-role post=ldap-write-dynamic-role
+ldap/rotate-role/{} post=ldap-rotate-static-role
+ldap/rotate-root post=ldap-rotate-root-credentials
+ldap/static-cred/{} get=ldap-request-static-role-credentials
+ldap/static-role get=ldap-list-static-roles
+ldap/static-role/{} delete=ldap-delete-static-role get=ldap-read-static-role post=ldap-write-static-role
 rabbitmq/config/connection post=rabbit-mq-configure-connection
 rabbitmq/config/lease get=rabbit-mq-read-lease-configuration post=rabbit-mq-configure-lease
 rabbitmq/creds/{} get=rabbit-mq-request-credentials

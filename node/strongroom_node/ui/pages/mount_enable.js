@@ -17,6 +17,8 @@ const ENGINES = {
 	ssh: ["SSH", "Signed SSH keys and one-time passwords."],
 	aws: ["AWS", "Short-lived IAM and STS credentials."],
 	totp: ["TOTP", "Generate and validate one-time codes."],
+	ldap: ["LDAP", "Directory accounts and passwords."],
+	kubernetes: ["Kubernetes", "Service account tokens."],
 	rabbitmq: ["RabbitMQ", "Short-lived RabbitMQ users."],
 	consul: ["Consul", "Short-lived Consul tokens."],
 	"kv-v1": ["Key/value, version 1", "Static secrets without versions."],

@@ -1,0 +1,59 @@
+"""A node with the engine at `ldap/`, which manages a subtree of a real slapd over TLS."""
+
+import asyncio
+from contextlib import contextmanager
+
+import pytest
+from support.managed_directory import create_managed_tree
+from support.node import running_node
+
+from strongroom_node.engines.ldap import credentials
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected
+
+
+@pytest.fixture
+async def tree(slapd):
+    return await create_managed_tree(slapd)
+
+
+@pytest.fixture
+async def node(tree, monkeypatch):
+    monkeypatch.setattr(credentials, "IN_FLIGHT_SECONDS_MAX", 0.001)
+    opened, open_connection = [], Connection.open
+
+    async def record(*arguments, **options):
+        opened.append(await open_connection(*arguments, **options))
+        return opened[-1]
+
+    monkeypatch.setattr(Connection, "open", record)
+    async with running_node() as running:
+        await running.ask("update", "sys/mounts/ldap", type="ldap")
+        await running.ask("update", "ldap/config", **tree.config)
+        yield running
+    async with asyncio.timeout(60):  # the engine has closed every connection, and TLS takes a round trip for that
+        while not all(connection._wire.is_gone for connection in opened):
+            await asyncio.sleep(0.001)
+
+
+async def advance(node, seconds):
+    """Move the clock, and run the revocations and tasks that are due."""
+    node.time += seconds
+    await node.core.parts.expiration.revoke_all_due()
+
+
+@contextmanager
+def interrupt(method, number, when):
+    """Lose the connection `before` or `after` the directory handles the given call of a `Connection` method."""
+    calls, original = [], getattr(Connection, method)
+
+    async def send(connection, *arguments):
+        calls.append(arguments)
+        if len(calls) != number or when == "after":
+            await original(connection, *arguments)
+        if len(calls) == number:
+            connection._transport.abort()
+            raise DirectoryDisconnected("the directory closed the connection")
+
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(Connection, method, send)
+        yield calls

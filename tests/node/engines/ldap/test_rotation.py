@@ -1,0 +1,178 @@
+"""Passwords of static roles and of the bind account."""
+
+import asyncio
+
+import pytest
+from node.engines.ldap.conftest import advance, interrupt
+from support.managed_directory import MANAGER_PASSWORD
+
+from strongroom_node.sdk import rotation_schedule
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult
+
+OUTSIDE = "cn=svc3,ou=svc,dc=example,dc=org"
+
+
+async def read(node, role="app"):
+    return (await node.ask("read", f"ldap/static-cred/{role}")).data
+
+
+async def write(node, role="app", **fields):
+    await node.ask("update", f"ldap/static-role/{role}", **{"username": "app", "rotation_period": "1h", **fields})
+
+
+async def test_a_password_is_rotated_at_once_on_schedule_and_on_request(node, tree):
+    await write(node)
+    first = await read(node)
+    assert (first["last_password"], first["ttl"]) == ("", 3600)
+    assert await tree.accepts("app", first["password"])
+    assert (await tree.read_entries())["app"].texts("userPassword")[0].startswith("{SSHA}")
+    await advance(node, 3000)
+    await write(node)
+    assert await read(node) == first | {"ttl": 600}
+    await advance(node, 601)
+    second = await read(node)
+    assert second["last_password"] == first["password"]
+    assert not await tree.accepts("app", first["password"])
+    await node.ask("update", "ldap/rotate-role/app")
+    third = await read(node)
+    assert third["last_password"] == second["password"]
+    await node.ask("delete", "ldap/static-role/app")
+    await advance(node, 7200)
+    assert await tree.accepts("app", third["password"])
+
+
+async def test_a_rotation_that_misses_its_window_waits(node):
+    await write(node, rotation_period=None, rotation_schedule="0 3 * * *", rotation_window="1h")
+    first = await read(node)
+    await advance(node, first["ttl"] + 3601)
+    assert (await read(node))["password"] == first["password"]
+    await advance(node, (await read(node))["ttl"] + 1)
+    assert (await read(node))["last_password"] == first["password"]
+
+
+async def test_the_import_rotation_can_be_skipped(node, tree):
+    await node.ask("update", "ldap/config", skip_static_role_import_rotation=True)
+    await write(node)
+    await write(node, "desk", username="desk1", skip_import_rotation=False)
+    assert ((await read(node))["password"], await tree.accepts("app", "app-pw")) == ("", True)
+    assert not await tree.accepts("desk1", "desk1-pw")
+    await advance(node, 3601)
+    assert await tree.accepts("app", (await read(node))["password"])
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monkeypatch):
+    monkeypatch.setattr(rotation_schedule, "ROTATION_WAIT_SECONDS", 0)
+    await write(node)
+    with interrupt("set_password", 1, when):
+        assert isinstance(await node.refusal("update", "ldap/rotate-role/app"), SystemUnreachable)
+    pending = await read(node)
+    assert await tree.accepts("app", pending["password" if when == "before" else "next_password"])
+    await advance(node, 61)
+    assert (await read(node))["password"] == pending["next_password"]
+    assert await tree.accepts("app", pending["next_password"])
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"username": "APP"}, "already managed"),
+        ({"username": "desk*"}, 'no entry with cn "desk*"'),
+        ({"username": "x)(cn=desk1"}, "no entry"),
+        ({"username": "Vault"}, "use rotate-root"),
+        ({"username": "x", "dn": OUTSIDE}, "insufficient access"),
+        ({"username": "desk1", "rotation_period": 4}, "5 seconds or more"),
+        ({"username": "desk1", "rotation_period": None}, "rotation_period is required"),
+    ],
+)
+async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fields, message):
+    await write(node)
+    before = await tree.read_entries()
+    with pytest.raises(BadRequest) as error:
+        await write(node, "other", **fields)
+    assert message in str(error.value)
+    assert (await node.ask("list", "ldap/static-role")).data["keys"] == ["app"]
+    await advance(node, 61)
+    assert await tree.read_entries() == before
+
+
+async def test_an_ambiguous_name_is_rejected(node):
+    await node.ask("update", "ldap/config", userattr="objectClass")
+    with pytest.raises(BadRequest, match="more than one entry"):
+        await write(node, username="person")
+
+
+async def test_a_name_with_special_characters_is_found(node, tree):
+    await tree.add_account("Zoë (x), *")
+    await write(node, username="Zoë (x), *")
+    assert await tree.accepts(r"Zoë (x)\, *", (await read(node))["password"])
+
+
+async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
+    await tree.add_account("ad", userPrincipalName="ad@example.org")
+    await node.ask("delete", "ldap/config")
+    await node.ask("update", "ldap/config", **tree.config, schema="ad")
+    await write(node, username="ad@example.org")
+    expected = f'"{(await read(node))["password"]}"'.encode("utf-16-le")
+    assert (await tree.read_entries())["ad"].attributes["unicodepwd"] == [expected]
+
+
+@pytest.mark.parametrize(("kind", "attribute"), [("password", "racfPassword"), ("phrase", "racfPassPhrase")])
+async def test_racf_gets_a_password_that_has_not_expired(node, tree, kind, attribute):
+    await tree.add_account("host", racfid="HOST")
+    await node.ask("update", "ldap/config", schema="racf", userattr="", credential_type=kind, length=8)
+    await write(node, username="HOST")
+    entry, password = (await tree.read_entries())["host"], (await read(node))["password"]
+    assert (entry.texts(attribute), entry.texts("racfAttributes"), len(password)) == ([password], ["noexpired"], 8)
+
+
+async def test_a_directory_without_password_modify_gets_a_plain_modification(node, tree, monkeypatch):
+    async def reject(*_arguments):
+        raise DirectoryErrorResult(2)
+
+    monkeypatch.setattr(Connection, "set_password", reject)
+    await write(node)
+    assert await tree.accepts("app", (await read(node))["password"])
+
+
+async def test_requests_succeed_during_root_rotations(node, tree):
+    await node.ask("update", "ldap/role/app", **tree.role)
+    requests = [("update", "ldap/rotate-root"), ("read", "ldap/creds/app")] * 4
+    await asyncio.gather(*(node.ask(*request) for request in requests))
+    assert not await tree.accepts("vault", MANAGER_PASSWORD)
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+@pytest.mark.parametrize(("method", "number"), [("bind", 1), ("bind", 2), ("set_password", 1), ("bind", 3)])
+async def test_the_engine_works_after_an_interrupted_root_rotation(node, tree, method, number, when):
+    with interrupt(method, number, when):
+        assert isinstance(await node.refusal("update", "ldap/rotate-root"), SystemUnreachable)
+    node.time += 2
+    await write(node)
+    await advance(node, 61)
+    assert await tree.accepts("vault", MANAGER_PASSWORD) is ((method, number) == ("bind", 1))
+    await node.ask("update", "ldap/rotate-root")
+    await node.ask("update", "ldap/rotate-role/app")
+    assert await tree.accepts("app", (await read(node))["password"])
+
+
+async def test_the_root_password_is_rotated_on_a_period_unless_that_is_disabled(node, tree):
+    await node.ask("update", "ldap/config", rotation_period="1h", disable_automated_rotation=True)
+    await advance(node, 3601)
+    assert await tree.accepts("vault", MANAGER_PASSWORD)
+    await node.ask("update", "ldap/config", disable_automated_rotation=False)
+    await advance(node, 3601)
+    assert not await tree.accepts("vault", MANAGER_PASSWORD)
+    assert (await node.ask("read", "ldap/config")).data["last_bind_password_rotation"].startswith("2023-11-15T00:13")
+    await write(node)
+
+
+async def test_a_rotated_root_password_is_replaced_only_by_one_that_works(node, tree):
+    await node.ask("update", "ldap/rotate-root")
+    assert "rotated password stays" in (await node.ask("update", "ldap/config", **tree.config)).warnings[0]
+    await write(node)
+    async with tree.connect() as admin:
+        await admin.set_password(tree.dn("vault"), MANAGER_PASSWORD)
+    assert await node.ask("update", "ldap/config", **tree.config) is None
+    await node.ask("update", "ldap/rotate-role/app")

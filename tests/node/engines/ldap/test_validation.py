@@ -1,0 +1,66 @@
+"""Configurations, roles and templates that are rejected without a directory."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.node import running_node
+
+from strongroom_node.engines.ldap.records import Role
+from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account
+from strongroom_node.sdk.errors import BadRequest
+
+CONFIG = {"url": "ldap://127.0.0.1:1", "binddn": "cn=vault", "bindpass": "pw"}
+ROLE = {
+    "creation_ldif": "dn: cn={{.Username}},dc=org\nsn: {{.DisplayName}}",
+    "deletion_ldif": "dn: a\nchangetype: delete",
+}
+
+
+@pytest.fixture
+async def unconfigured():
+    async with running_node() as node:
+        await node.ask("update", "sys/mounts/ldap", type="openldap")
+        yield node
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "message"),
+    [
+        ("config", CONFIG | {"bindpass": ""}, "bindpass are required"),
+        ("config", CONFIG | {"schema": "odd"}, "schema must be"),
+        ("config", CONFIG | {"userattr": "cn=*)(sn"}, "userattr must be"),
+        ("config", CONFIG | {"credential_type": "phrase"}, "for the schema racf"),
+        ("config", CONFIG | {"length": 20, "password_policy": "p"}, "cannot set both"),
+        ("config", CONFIG | {"rotation_schedule": "never"}, "five fields"),
+        ("role/a", ROLE | {"deletion_ldif": ""}, "missing deletion_ldif"),
+        ("role/a", ROLE | {"creation_ldif": "dn: {{.Name}}"}, "invalid creation_ldif: line 1"),
+        ("role/a", ROLE | {"rollback_ldif": "# nothing"}, "invalid rollback_ldif: it must have 1 to 100"),
+        ("role/a", ROLE | {"creation_ldif": "dn: a\ncn: {{ truncate 0 .Username }}"}, "max length must be"),
+        ("role/a", ROLE | {"creation_ldif": "dn: a\n{{ range 99999999 }}{{ end }}"}, "steps"),
+        ("role/a", ROLE | {"creation_ldif": 'dn: a\ncn: {{ utf16le "é" }}'}, "binary values need base64"),
+        ("role/a", ROLE | {"username_template": "a,ou=b"}, "would need escaping"),
+        ("static-role/a", {"username": "a", "rotation_period": 60}, "write ldap/config first"),
+        ("library/a", {"service_account_names": "a", "ttl": "25h"}, "may not be less than ttl"),
+        ("library/manage/a", {"service_account_names": "a"}, "cannot start with manage/"),
+    ],
+)
+async def test_an_invalid_write_names_its_cause(unconfigured, path, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await unconfigured.ask("update", f"ldap/{path}", **fields)
+
+
+async def test_the_former_name_of_the_engine_stays_the_type_of_its_mount(unconfigured):
+    assert (await unconfigured.ask("read", "sys/mounts/ldap")).data["type"] == "openldap"
+
+
+async def test_a_setting_of_the_auth_method_gets_a_warning(unconfigured):
+    assert "groupdn" in (await unconfigured.ask("update", "ldap/config", **CONFIG, groupdn="ou=groups")).warnings[0]
+
+
+@given(st.text(min_size=1, max_size=100))
+def test_no_display_name_adds_a_record_an_attribute_or_a_part_of_a_dn(display_name):
+    role = Role(**ROLE)
+    username = generate_username(role, "app", display_name, 0)
+    (record,) = plan_account(role, build_values(username, "pw", "app", display_name, (0, 0))).creation.records
+    assert (record.dn.count(","), record.dn.count("="), list(record.attributes)) == (1, 2, ["sn"])
+    assert len(record.attributes["sn"][0].decode()) == len(display_name)
