@@ -89,5 +89,10 @@ class StateMachine:
         self.applied_index, self.applied_term = index, term
 
 
+def list_generation_classes(keys: Iterable[bytes]) -> set[bytes]:
+    """Return the classes whose generations a write of these keys would change."""
+    return {_find_generation_class(key) for key in keys if key.startswith(_CLASS_PREFIXES)}
+
+
 def _find_generation_class(key: bytes) -> bytes:
     return next(name for prefix, name in GENERATION_CLASSES.items() if key.startswith(prefix))

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
-from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, encode_key, encode_value_key
+from strongroom_storage.barrier.frame import OVERHEAD_BYTES
+from strongroom_storage.entry import (
+    BODY_OFFSET,
+    TENANT_PREFIX,
+    TRANSACTION_BYTES_MAX,
+    VALUE_BYTES_MAX,
+    encode_key,
+    encode_value_key,
+)
 from strongroom_storage.errors import TransactionClosed, ValueTooLarge
 from strongroom_storage.overlay import Overlay, merge_seekers
 from strongroom_storage.record_cache import Decoded
@@ -21,17 +29,19 @@ T = TypeVar("T")
 # The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000
 
+_TENANT_KEYS: Final = TENANT_PREFIX.encode()
+
 
 class _Work:
     """The state that all views of one transaction share."""
 
-    __slots__ = ("bytes", "committed", "decoded", "is_open", "writes")
+    __slots__ = ("bytes", "committed", "decoded", "has_tenant_keys", "is_open", "writes")
 
     def __init__(self) -> None:
         self.writes = Overlay()
         self.decoded: list[Decoded] = []
         self.bytes = 0
-        self.is_open = False
+        self.is_open = self.has_tenant_keys = False
         self.committed: WriteFuture | None = None
 
 
@@ -63,11 +73,34 @@ class Transaction:
     ) -> None:
         """Encrypt and queue the writes, or discard them if the block raised."""
         work = self._work
+        if work.has_tenant_keys and kind is None:
+            self._complete_tenant_write()
         work.is_open = False
         if kind is not None:
             work.writes.clear()
         elif work.writes.values:
             work.committed = self._barrier.submit(work.writes.values, work.decoded)
+
+    def _complete_tenant_write(self) -> None:
+        """Let the barrier's hook add its records, or reject the whole transaction."""
+        try:
+            self._barrier.on_tenant_write(Transaction(self._barrier, "", self._work))
+        except BaseException:
+            self._work.is_open = False
+            self._work.writes.clear()
+            raise
+
+    def list_size_changes(self) -> list[tuple[str, int, int]]:
+        """Return each full key that was written, with its value's size before and after; -1 means absent."""
+        in_flight, get_record = self._barrier.in_flight.values, self._barrier.backend.get
+        changes = []
+        for key, value in self._work.writes.values.items():
+            if key in in_flight:
+                before = -1 if (previous := in_flight[key]) is None else len(previous)
+            else:
+                before = -1 if (record := get_record(key)) is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
+            changes.append((key.decode(), before, -1 if value is None else len(value)))
+        return changes
 
     @property
     def has_written(self) -> bool:
@@ -161,6 +194,8 @@ class Transaction:
         if work.bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         work.writes.set(key, value)
+        if key.startswith(_TENANT_KEYS):
+            work.has_tenant_keys = True
 
     def _create_seeker(self) -> Seek:
         self._require_open()

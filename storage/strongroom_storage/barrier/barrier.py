@@ -23,6 +23,7 @@ from strongroom_storage.errors import BarrierSealed, FrameInvalid, KeyTermUnknow
 from strongroom_storage.log import Operation, WriteLog
 from strongroom_storage.overlay import Overlay
 from strongroom_storage.record_cache import Decoded, RecordCache
+from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 from strongroom_storage.write_future import WriteFuture
 
@@ -51,6 +52,8 @@ class Barrier:
         self.in_flight = Overlay()
         self.whole = StorageView(self, "")
         self.is_sealed = True
+        self.on_tenant_write: Callable[[Transaction], None] = lambda _tx: None
+        """Runs at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
         self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read)
         self._log = log

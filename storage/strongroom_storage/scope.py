@@ -1,0 +1,75 @@
+"""Scopes: the part of the store that one tenant's components are built on."""
+
+from typing import TYPE_CHECKING, Final, Protocol
+
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_storage.barrier.barrier import Barrier
+    from strongroom_storage.transaction import Transaction
+
+CHANGE_MARKERS: Final = "changed/"
+
+_INDEX_BITS: Final = 64
+
+
+class EpochSource(Protocol):
+    """The part of a backend that a scope exposes."""
+
+    @property
+    def epoch(self) -> int:
+        """Return a number that changes whenever the store may have changed."""
+        ...
+
+
+class Scope(Protocol):
+    """Views and generations of a part of the store. The barrier is the scope of the whole store."""
+
+    @property
+    def backend(self) -> EpochSource:
+        """Return the source of the store's epoch."""
+        ...
+
+    def view(self, prefix: str) -> StorageView:
+        """Return a view of the scope's keys under a prefix, which must end with a slash."""
+        ...
+
+    def generation(self, name: str) -> int:
+        """Return a number that changes with every write to a class of the scope's paths."""
+        ...
+
+
+class PrefixScope:
+    """The scope of the keys under one prefix.
+
+    The state machine counts changes only for the top-level paths. Here, a generation is the index of the empty record
+    `changed/<class>`, which a writer must rewrite with `mark_changed`.
+    """
+
+    __slots__ = ("_barrier", "_generations", "_prefix", "backend")
+
+    def __init__(self, barrier: "Barrier", prefix: str) -> None:
+        self.backend: EpochSource = barrier.backend
+        self._barrier = barrier
+        self._prefix = prefix
+        self._generations: dict[str, tuple[int, int]] = {}
+
+    def view(self, prefix: str) -> StorageView:
+        """Return a view of the scope's keys under a prefix, which must end with a slash."""
+        return StorageView(self._barrier, self._prefix + prefix)
+
+    def generation(self, name: str) -> int:
+        """Return the generation of a class of paths; 0 if it has never changed. Raises BarrierSealed."""
+        epoch = self.backend.epoch
+        cached = self._generations.get(name)
+        if cached is not None and cached[0] == epoch:
+            return cached[1]
+        generation = self._barrier.whole.index_of(self._prefix + CHANGE_MARKERS + name)
+        if generation:  # a restored marker may have the index of the one that it replaces
+            generation += self._barrier.keys.replacements << _INDEX_BITS
+        self._generations[name] = (epoch, generation)
+        return generation
+
+    def mark_changed(self, tx: "Transaction", name: str) -> None:
+        """Start a new generation of a class of paths when the transaction is applied."""
+        tx.at(self.view(CHANGE_MARKERS)).put(name, b"")
