@@ -23,5 +23,5 @@ def create_core(
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side)
-    core.parts.plugins.register(declare_system_type(core.parts, core))
+    core.namespaces.register(lambda runtime: declare_system_type(runtime, core))
     return core

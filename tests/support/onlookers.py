@@ -5,7 +5,7 @@ from unittest import mock
 
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.mirror import MirrorLog
-from strongroom_node.core.components import build_components
+from strongroom_node.core.services import NodeServices
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -72,7 +72,7 @@ class Onlooker:
     async def start(self) -> "Onlooker":
         await self.log.read_index()
         self.barrier.unseal(self._core.parts.barrier.keys.root_key())
-        with mock.patch.object(pipeline, "build_components", partial(build_components, now=self._core.now)):
+        with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
             made = pipeline.build_pipeline(self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets())
         self.traffic = made.traffic
         return self

@@ -208,7 +208,9 @@ def _create_builder(device: AuditDevice) -> EntryBuilder:
 
 def _is_device_request(request: Request) -> bool:
     """Return whether the request lists, enables or disables devices, which requires sudo."""
-    return request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"}
+    return (
+        request.path.startswith(_DEVICES) and request.path[len(_DEVICES) :][:1] in {"", "/"} and not request.namespace
+    )
 
 
 async def _wait_until_durable(trace: _Trace, ticket: WriteFuture) -> None:

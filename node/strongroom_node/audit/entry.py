@@ -11,6 +11,7 @@ import msgspec
 
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapInfo
 from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros
@@ -46,6 +47,7 @@ class _Common(NamedTuple):
 
     caller: TokenEntry | None
     identity_policies: tuple[str, ...]
+    granting_namespaces: tuple[Namespace, ...]
     mount: Mount | None
     auth: bytes
     """The complete value of `auth`."""
@@ -95,13 +97,14 @@ class EntryBuilder:
         `headers` holds the audited request headers by lowercase name, with their HMAC flag.
         """
         caller, mount = request.auth, request.mount
-        key = (caller and caller.key, mount and mount.uuid, request.granting_policies)
+        key = (caller and caller.key, mount.uuid if mount else request.namespace, request.granting_policies)
         common = self._common.get(key)
         if (
             common is None
             or common.caller is not caller
             or common.mount is not mount
             or common.identity_policies != request.identity_policies
+            or common.granting_namespaces != request.granting_namespaces
             or not request.is_allowed
         ):
             common = self._build_common_members(key, request)
@@ -147,10 +150,10 @@ class EntryBuilder:
     # --- the request
 
     def _build_common_members(self, key: tuple[object, ...], request: Request) -> _Common:
-        caller, mount = request.auth, request.mount
+        caller, mount, namespace = request.auth, request.mount, request.resolved_namespace
         auth: dict[str, Any] = {"token_type": "default"}
-        shared_request: dict[str, Any] = {"namespace": {"id": "root"}}
-        shared_response = {} if mount is None else _format_mount(mount)
+        shared_request: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
+        shared_response = {} if mount is None else _format_mount(mount, namespace)
         if mount is not None:
             shared_request |= shared_response | {"mount_running_version": RUNNING_VERSION}
             shared_response["mount_running_plugin_version"] = RUNNING_VERSION
@@ -163,16 +166,17 @@ class EntryBuilder:
                 token, accessor, caller, request.identity_policies, self._format_metadata(caller.meta)
             )
             shared_request |= {
-                "client_id": caller.entity_id or derive_client_id(caller.policies),
+                "client_id": caller.entity_id or derive_client_id(caller.policies, caller.namespace),
                 "client_token": token,
             }
             shared_request |= _omit_empty(client_token_accessor=accessor)
         if request.is_allowed is not None:
-            granting = [{"name": name, "namespace_id": "root", "type": "acl"} for name in request.granting_policies]
+            granting = _format_granting_policies(request)
             auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting)}
         common = _Common(
             caller,
             request.identity_policies,
+            request.granting_namespaces,
             mount,
             _encode(auth),
             _encode(shared_request)[1:-1] + b",",
@@ -313,9 +317,18 @@ def _format_caller(
     }
 
 
-def _format_mount(mount: Mount) -> dict[str, Any]:
+def _format_granting_policies(request: Request) -> list[dict[str, Any]]:
+    home = request.resolved_namespace if request.auth is not None and request.auth.namespace else ROOT_NAMESPACE
+    namespaces = request.granting_namespaces or (home,) * len(request.granting_policies)
+    return [
+        {"name": name, "namespace_id": namespace.id, **_omit_empty(namespace_path=namespace.path), "type": "acl"}
+        for name, namespace in zip(request.granting_policies, namespaces, strict=True)
+    ]
+
+
+def _format_mount(mount: Mount, namespace: Namespace) -> dict[str, Any]:
     return {
-        "mount_point": mount.path,
+        "mount_point": namespace.path + mount.path,
         "mount_type": mount.type,
         "mount_accessor": mount.accessor,
         "mount_class": "auth" if mount.is_auth else "secret",

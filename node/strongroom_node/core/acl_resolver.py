@@ -1,23 +1,51 @@
-"""Resolves the ACL of a caller."""
+"""Resolves the token, the entity and the ACL of a caller."""
+
+from collections.abc import Callable
 
 from strongroom_node.identity.store import IdentityStore
-from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.store import TokenStore
 
 
 class ACLResolver:
-    """Compiles the policies of a token together with those of its entity."""
+    """Compiles the policies of a token together with those of its entity.
 
-    def __init__(self, policies: PolicyStore, identity: IdentityStore) -> None:
+    Use it for everything about a caller. In other namespaces than root, a subclass also knows the tokens of ancestors,
+    which the namespace's own stores do not.
+    """
+
+    def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
         self._policies = policies
         self._identity = identity
+        self._tokens = tokens
+        self._home = tokens.namespace.token_home
+        self.lookup_token: Callable[[str], TokenEntry | None] = tokens.lookup
+        """Returns the entry of a token that is valid in this namespace, or None."""
+
+    def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
+        """Return the policies of a token's entity in its home, or None if the entity is disabled or deleted."""
+        if not entry.entity_id:
+            return ()
+        entity = self._identity.resolve(entry.entity_id)
+        return entity.policies if entity.is_active else None
+
+    def get_token_store(self, entry: TokenEntry) -> TokenStore:  # noqa: ARG002 -- the subclass needs it
+        """Return the store that holds a caller's token."""
+        return self._tokens
+
+    def find_identity_store(self, entity_id: str) -> IdentityStore:  # noqa: ARG002 -- as above
+        """Return the store that holds a caller's entity."""
+        return self._identity
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
         """Return the caller's ACL. Unless `at_once` is set, raise PolicyNotCompiled if compiling would be slow.
 
         Use `at_once` for requests that have passed the policy check, whose policies are already compiled.
         """
+        if entry.namespace != self._home:
+            return NO_RULES  # its policy names mean something else here
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return self._policies.get_acl(names, context, inline=at_once)

@@ -1,8 +1,8 @@
-"""The components that handle a request. A worker process has only these; `core.py` adds the node's lifecycle."""
+"""The components of one namespace, which handle its requests. `services.py` has those that all namespaces share."""
 
-import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
@@ -12,9 +12,10 @@ from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.system_view import EngineServices
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.core.thread_pool import ThreadPool
 from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
@@ -27,27 +28,35 @@ from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
-from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
-from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.sdk.errors import RootNamespaceOnly
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import TTLLimits
-from strongroom_node.usage.counting import ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.descendants import Descendants
+    from strongroom_node.namespaces.links import NamespaceLinks
 
 
 @dataclass(frozen=True, slots=True)
 class Components:
-    """All components that the pipeline's steps use, as assembled by `build_components`."""
+    """All components that the pipeline's steps and the paths below `sys/` use in one namespace.
 
+    They are built on the namespace's `scope`. Only the root namespace has the `barrier`, `settings` and `quotas`.
+    """
+
+    namespace: Namespace
+    scope: Scope
+    descendants: "Descendants"
     config: CoreConfig
     now: Callable[[], float]
-    barrier: Barrier
     metrics: Metrics
     audit: AuditBroker
-    settings: ClusterSettings
     mounts: MountTable
     plugins: PluginCatalog
     router: Router
@@ -61,104 +70,107 @@ class Components:
     expiration: ExpirationWorker
     connections: ExternalSystems
     wrapping: ResponseWrapper
-    quotas: QuotaStore
     engine_work: ThreadPool
     long_work: ThreadPool
     login_work: ThreadPool
     watchers: WatchRegistry
     usage: NamespaceUsage
+    _node: NodeServices | None
 
-    def close(self) -> None:
-        """Stop the thread pools."""
-        self.engine_work.stop()
-        self.long_work.stop()
-        self.login_work.stop()
+    @property
+    def node(self) -> NodeServices:
+        """Return the node's services. Raises RootNamespaceOnly in any other namespace."""
+        if self._node is None:
+            raise RootNamespaceOnly
+        return self._node
+
+    @property
+    def barrier(self) -> Barrier:
+        """Return the barrier over the whole store. Raises RootNamespaceOnly."""
+        return self.node.barrier
+
+    @property
+    def settings(self) -> ClusterSettings:
+        """Return the cluster's settings. Raises RootNamespaceOnly."""
+        return self.node.settings
+
+    @property
+    def quotas(self) -> QuotaStore:
+        """Return the cluster's rate limits. Raises RootNamespaceOnly."""
+        return self.node.quotas
 
 
-def build_components(
-    barrier: Barrier,
-    config: CoreConfig,
-    settings: ClusterSettings,
-    audit: AuditBroker,
-    metrics: Metrics,
-    buckets: RateLimitBuckets,
-    require_active: Callable[[], Awaitable[None]],
-    now: Callable[[], float] = time.time,
-) -> Components:
-    """Construct all components without reading or starting anything.
-
-    `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
-    confirmed as the active node.
-    """
-    mounts = MountTable(barrier, TTLLimits(config.default_lease_ttl, config.max_lease_ttl))
-    policies = PolicyStore(barrier, now)
-    identity = IdentityStore(barrier, now)
-    index = LeaseIndex(barrier)
-    tokens = TokenStore(barrier, index, now)
-    tasks = TaskStore(index)
-    intents = IntentStore(barrier, index, tokens, now, require_active)
-    services = _build_services(config, metrics, mounts, policies, identity, intents, tasks, now)
-    plugins = PluginCatalog(barrier, services)
-    router = Router(mounts, plugins.create_engine)
-    acl_resolver = ACLResolver(policies, identity)
+def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
+    """Construct a namespace's components without reading or starting anything. `links` lead to other namespaces."""
+    namespace, scope, config, now = links.namespace, links.scope, node.config, node.now
+    mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), links.child_names)
+    policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root)
+    identity = IdentityStore(scope, now, node.entity_budget, links.list_ancestor_views("identity/"))
+    index = LeaseIndex(scope, node.lease_pacer)
+    tokens = links.create_token_store(index)
+    acl_resolver = links.create_acl_resolver(policies, identity, tokens)
+    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens)
+    plugins = PluginCatalog(scope, services, node.installed_plugins)
+    router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
     secrets = LeasedSecrets(mounts, router)
-    leases = LeaseStore(barrier, index, tokens, now, secrets)
-    expiration = ExpirationWorker(leases, tokens, index, TaskRunner(tasks, secrets.run_task, now), now)
-    plugins.register(
-        declare_token_type(tokens, CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration))
-    )
+    leases = LeaseStore(scope, index, tokens, now, secrets)
+    expiration = ExpirationWorker(leases, tokens, index, TaskRunner(services.tasks, secrets.run_task, now), now)
+    support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
+    plugins.register(declare_token_type(tokens, support))
     plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, lambda: plugins.list_names("auth")))
+    wrapping_keys = node.barrier.view("core/")
     return Components(
+        namespace=namespace,
+        scope=scope,
+        descendants=links.descendants,
         config=config,
         now=now,
-        barrier=barrier,
-        metrics=metrics,
-        audit=audit,
-        settings=settings,
+        metrics=node.metrics,
+        audit=node.audit,
         mounts=mounts,
         plugins=plugins,
         router=router,
         policies=policies,
         identity=identity,
         acl_resolver=acl_resolver,
-        lockout=UserLockout(now, config.user_lockout),
+        lockout=UserLockout(now, node.lockouts, namespace.id),
         tokens=tokens,
         secrets=secrets,
         leases=leases,
         expiration=expiration,
         connections=services.connections,
-        wrapping=ResponseWrapper(barrier, tokens, now, api_address=lambda: config.api_addr),
-        quotas=QuotaStore(barrier, now, buckets),
-        engine_work=services.engine_work,
-        long_work=services.long_work,
-        login_work=services.login_work,
-        watchers=WatchRegistry(),
-        usage=NamespaceUsage(ProcessCounters(now, is_enabled=config.tracks_usage), ROOT_ID, barrier.view, mounts, now),
+        wrapping=ResponseWrapper(scope, tokens, now, lambda: config.api_addr, wrapping_keys, links.find_wrapper),
+        engine_work=node.engine_work,
+        long_work=node.long_work,
+        login_work=node.login_work,
+        watchers=node.watchers,
+        usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
+        _node=node if namespace.is_root else None,
     )
 
 
-def _build_services(
-    config: CoreConfig,
-    metrics: Metrics,
+def _build_engine_services(
+    node: NodeServices,
+    scope: Scope,
     mounts: MountTable,
     policies: PolicyStore,
-    identity: IdentityStore,
-    intents: IntentStore,
-    tasks: TaskStore,
-    now: Callable[[], float],
+    acl_resolver: ACLResolver,
+    index: LeaseIndex,
+    tokens: TokenStore,
 ) -> EngineServices:
-    """Construct the services that engines may use."""
+    """Construct the services that a namespace's engines may use."""
     return EngineServices(
-        now=now,
+        now=node.now,
         mounts=mounts,
         policies=policies,
-        identity=identity,
-        engine_work=ThreadPool("engine", ENGINE_THREADS),
-        long_work=ThreadPool("long", ENGINE_THREADS),
-        login_work=ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count),
-        api_address=config.api_addr.rstrip("/"),
-        undo_window=config.undo_window,
-        intents=intents,
-        tasks=tasks,
-        connections=ExternalSystems(metrics, now),
+        engine_work=node.engine_work,
+        long_work=node.long_work,
+        login_work=node.login_work,
+        api_address=node.config.api_addr.rstrip("/"),
+        undo_window=node.config.undo_window,
+        intents=IntentStore(scope, index, tokens, node.now, node.require_active),
+        tasks=TaskStore(index),
+        connections=ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root),
+        acl_resolver=acl_resolver,
+        namespace=tokens.namespace,
     )

@@ -14,7 +14,7 @@ from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.telemetry.metrics import TENANT_MOUNTS, Metrics
 from strongroom_storage.errors import StorageError
 
 QUEUED_MAX: Final = 256
@@ -36,11 +36,15 @@ class ExternalSystem:
     `since` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
     """
 
-    def __init__(self, mount: Mount, name: str, metrics: Metrics, now: Callable[[], float]) -> None:
+    def __init__(
+        self, mount: Mount, name: str, metrics: Metrics, now: Callable[[], float], *, is_tenant: bool = False
+    ) -> None:
         self.state, self.since, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
         self._shown = f'{mount.type} "{name or mount.path}"'
-        self._labels = {"connection": name, "mount": mount.path}
+        self._labels = (
+            {"connection": "", "mount": TENANT_MOUNTS} if is_tenant else {"connection": name, "mount": mount.path}
+        )
         self._reach = Reachability()
         self._metrics = metrics
         self._now = now
@@ -128,7 +132,8 @@ class ConfiguredSystem:
 class ExternalSystems:
     """All external systems, by mount and name. `now` returns Unix seconds."""
 
-    def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
+    def __init__(self, metrics: Metrics, now: Callable[[], float], *, is_tenant: bool = False) -> None:
+        self._is_tenant = is_tenant
         self._metrics = metrics
         self._now = now
         self._known: dict[tuple[str, str, str], ExternalSystem] = {}
@@ -138,7 +143,7 @@ class ExternalSystems:
         key = mount.accessor, mount.path, name
         system = self._known.get(key)
         if system is None:
-            system = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now)
+            system = self._known[key] = ExternalSystem(mount, name, self._metrics, self._now, is_tenant=self._is_tenant)
         return system
 
     def list_configured(self, router: Router) -> list[ConfiguredSystem]:

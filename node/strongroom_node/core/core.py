@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -18,19 +18,17 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
-from strongroom_node.core.components import build_components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.host import HostServices
-from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.mounts.manager import MountManager
-from strongroom_node.core.periodic import PeriodicRunner
-from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
+from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.usage_service import UsageService
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
+from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
@@ -49,7 +47,7 @@ _log = structlog.get_logger("core")
 class Core:
     """One node, without its listeners. Call `start` before use and `stop` afterwards.
 
-    `parts` handle requests, `traffic` dispatches requests to them, and `keeper` manages the keys.
+    `parts` are the root namespace's components, `traffic` dispatches requests, and `keeper` manages the keys.
     """
 
     def __init__(
@@ -78,16 +76,16 @@ class Core:
             now,
             host.audit_rules,
         )
-        self.parts = parts = build_components(
+        services = NodeServices(
             store.barrier, config, settings, self.auditing.broker, host.metrics, host.buckets, self.require_active, now
         )
-        self.moves = MountManager(parts)
-        self.logins = LoginProcessor(parts)
-        self.pipeline = Pipeline(parts, self.logins, self.require_active)
+        self.namespaces = NamespaceTree(services)
+        root = self.namespaces.root
+        self.parts = parts = root.parts
+        self.moves, self.logins, self.pipeline, self.periodic = root.moves, root.logins, root.pipeline, root.periodic
         self.background = LoopSupervisor()  # runs while the node is unsealed
         self.duties = LoopSupervisor()  # runs while this node is active
         self.afterwards = LoopSupervisor()  # runs until the node stops
-        self.periodic = PeriodicRunner(parts.mounts, parts.router.get_route)
         self.keeper = SealManager(
             store.barrier,
             seal,
@@ -102,7 +100,7 @@ class Core:
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
-        self.usage = UsageService(self, lambda _namespace_id: nullcontext(parts.usage))
+        self.usage = UsageService(self, self._open_usage)
         drill_cluster = self.cluster.drill_cluster
         self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
         self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
@@ -144,7 +142,7 @@ class Core:
         await self.auditing.close()
         self.cluster.close()
         await self.store.close()
-        self.parts.close()
+        self.parts.node.close()
 
     # --- unseal and seal
 
@@ -153,7 +151,7 @@ class Core:
 
     async def _on_unsealed(self) -> None:
         """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""
-        self.parts.router.reopen()
+        self.namespaces.reopen()
         await self.cluster.on_unsealed()
         for name, loop in self.cluster.get_unsealed_loops().items():
             self.background.start(name, loop)
@@ -176,7 +174,7 @@ class Core:
         await self.background.stop()
         await self.activity.stop()
         await self.cluster.leave()
-        await self.parts.router.close()
+        await self.namespaces.close()
 
     async def _stop_drill(self) -> None:
         if self.drills is not None:
@@ -194,6 +192,7 @@ class Core:
         self.moves.warn_of_interrupted()
         self.active_since = self.now()
         self.duties.start("expiration", parts.expiration.run)
+        self.duties.start("namespaces", self.namespaces.scheduler.run)
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
@@ -207,12 +206,21 @@ class Core:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.parts.watchers.end_all(DEPOSED)
         await self.duties.stop()
-        self.parts.router.close_engines()
+        self.namespaces.close_engines()
         self.parts.connections.clear()
+
+    @contextmanager
+    def _open_usage(self, namespace_id: str) -> Iterator[NamespaceUsage | None]:
+        lineage = self.namespaces.store.find_by_id(namespace_id)
+        if lineage is None or lineage.is_tainted:
+            yield None
+            return
+        with self.namespaces.keep_open(namespace_id) as runtime:
+            yield runtime.parts.usage
 
     async def _maintain_keyring(self) -> None:
         while True:
-            await self.parts.barrier.keyring.maintain()
+            await self.store.barrier.keyring.maintain()
             await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
     async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
@@ -244,7 +252,7 @@ class Core:
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self.parts.watchers.end_all(RESTORED)
-        self.parts.router.close_engines()
+        self.namespaces.close_engines()
         self.activity.restart()
 
     async def _seal_and_auto_unseal(self) -> None:
@@ -258,7 +266,7 @@ class Core:
     @property
     def is_active(self) -> bool:
         """Return whether this node is unsealed and is the leader."""
-        return not self.parts.barrier.is_sealed and self.store.log.is_active
+        return not self.store.barrier.is_sealed and self.store.log.is_active
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed to be the active node now, and not merely believes so."""
@@ -295,4 +303,4 @@ class Core:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
         self.parts.watchers.close(SEALED)
         await self._stop_drill()
-        return not self.parts.barrier.is_sealed and await self.cluster.transfer_leadership()
+        return not self.store.barrier.is_sealed and await self.cluster.transfer_leadership()

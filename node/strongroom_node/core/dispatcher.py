@@ -36,6 +36,7 @@ class RequestDispatcher:
         elsewhere: Callable[[], dict[str, Any]] = dict,
     ) -> None:
         self._parts = parts
+        self._barrier = parts.barrier
         self._log = log
         self._run = run
         self._gateway = gateway
@@ -44,7 +45,7 @@ class RequestDispatcher:
 
     async def handle(self, request: Request) -> Response | None:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
-        if self._gateway is None or self._parts.barrier.is_sealed:
+        if self._gateway is None or self._barrier.is_sealed:
             return await self._track_request(request, self._handle_locally)
         return await self._track_request(request, self._gateway.handle)
 
@@ -60,7 +61,7 @@ class RequestDispatcher:
             request_id: {
                 "start_time": format_micros(micros(started)),
                 "client_remote_address": request.remote_address,
-                "request_path": "/v1/" + request.path,
+                "request_path": "/v1/" + _get_full_path(request),
                 "request_method": request.operation.value,
                 "client_id": "",
             }
@@ -92,7 +93,7 @@ class RequestDispatcher:
             if not isinstance(error, NotFound):
                 _log.debug(
                     "request refused",
-                    path=request.path,
+                    path=_get_full_path(request),
                     operation=request.operation.value,
                     reason=str(error)[:200],
                     remote_address=request.remote_address,
@@ -104,3 +105,7 @@ class RequestDispatcher:
         finally:
             self._in_flight.pop(request.id, None)
             self._parts.metrics.record_handled(request, response, time.perf_counter() - started)
+
+
+def _get_full_path(request: Request) -> str:
+    return f"{request.namespace}/{request.path}" if request.namespace else request.path

@@ -1,6 +1,7 @@
 """Runs the periodic work of engines, on the active node."""
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
 from typing import Final
@@ -38,23 +39,27 @@ class PeriodicRunner:
             began = time.monotonic()
             await self.run_hooks()
 
-    async def run_hooks(self) -> None:
-        """Run the hook of every untainted mount once."""
+    async def run_hooks(self) -> float:
+        """Run the hook of every untainted mount once. Return when one has work next: 0 for soon, infinity for never."""
+        started = []
         async with asyncio.TaskGroup() as visits:
             for path in list(self._mounts.all()):
                 mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
                     visit = visits.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
+                    started.append(visit)
                     await asyncio.wait([visit], timeout=HOOK_WAIT_SECONDS)
+        return min((visit.result() for visit in started), default=math.inf)
 
-    async def _run_mount_hook(self, mount: Mount) -> None:
+    async def _run_mount_hook(self, mount: Mount) -> float:
         try:
             route = self._route_of(mount)
             if route.type.periodic is None:
-                return
+                return math.inf
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
-                await route.type.periodic(route.engine)
+                return await route.type.periodic(route.engine) or 0.0
         except TimeoutError:
             _log.warning("periodic work not finished, goes on in the next round", path=mount.path)
         except Exception as error:  # noqa: BLE001  -- one engine's failure must not affect the others
             _log.error("periodic work failed", path=mount.path, error=type(error).__name__)
+        return 0.0

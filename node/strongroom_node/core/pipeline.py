@@ -1,13 +1,13 @@
 """The request pipeline: an ordered list of named steps, none of which calls an earlier one."""
 
-from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Protocol
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
+from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import is_address_allowed
@@ -43,50 +43,66 @@ _NO_FIELDS: dict[str, Field] = {}
 _NO_TYPES: frozenset[str] = frozenset()
 
 
-class Pipeline:
-    """Runs requests: token, policy, quota, audit, route, engine, wrap, audit.
+class NamespaceBoundary(Protocol):
+    """Passes a request from the root namespace's pipeline to that of the namespace which handles it."""
 
-    `require_active` raises NotActive unless this node is confirmed as the active node.
-    """
+    def applies(self, request: Request) -> bool:
+        """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
+
+    async def handle(self, request: Request) -> Response | None:
+        """Handle a request in its namespace."""
+
+    def is_tenant_token(self, token: str) -> bool:
+        """Return whether a token's suffix names an existing namespace."""
+
+
+class Pipeline:
+    """Runs the requests of one namespace: route, token, policy, quota, audit, engine, wrap, audit."""
 
     def __init__(
-        self, parts: Components, logins: LoginProcessor, require_active: Callable[[], Awaitable[None]]
+        self, node: NodeServices, parts: Components, logins: LoginProcessor, boundary: NamespaceBoundary
     ) -> None:
         self._parts = parts
         self._logins = logins
-        self._require_active = require_active
+        self._boundary = boundary
+        self._barrier = node.barrier
+        self._require_active = node.require_active
+        self._check_quotas = node.quotas.check
 
-    async def handle(self, request: Request) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
-        """Handle one request. None means success without a body.
+    async def handle(self, request: Request, is_placed: bool = False) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
+        """Handle one request. None means success without a body. `is_placed` means that it belongs to this namespace.
 
         Raises RequestError for a rejected request, or StorageError from the storage layer.
         """
         parts = self._parts
-        if parts.barrier.is_sealed:
+        if self._barrier.is_sealed:
             raise Sealed
-        if request.namespace:
-            raise NotFound("namespace not found")
         is_uneven = "//" in request.path or request.path.startswith("/")
-        route = self._route(request)
+        route = None if request.namespace and not is_placed else self._route(request)
+        is_special = route is None or route.type.built_in_mount_only
+        if is_special and not is_placed and self._boundary.applies(request):
+            return await self._boundary.handle(request)
         if is_uneven and (request.declaration is None or not request.declaration.verbatim):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("a path has no empty segments")
         if request.operation is _HEAD and not _supports_head(request):
             raise UnsupportedOperation(verbs=VERBS)
         try:
-            if request.path in parts.wrapping.PATHS:
-                await _read_body(request)
+            if is_placed:
+                self._admit(request, route)
+            if is_special and request.path in parts.wrapping.PATHS:
+                await read_body(request)
                 parts.wrapping.require_wrapping_token(request)
             self._authenticate(request)
             if request.unread is not None:
-                await _read_body(request)
+                await read_body(request)
             self._resolve_create_or_update(request, route)
             try:
                 await self._authorize(request, route)
             finally:
                 if request.auth is not None and request.auth.num_uses and not request.written:
                     await self._consume_token_use(request)
-            parts.quotas.check(request, route)
+            self._check_quotas(request, route)
             if parts.audit.is_enabled:
                 await parts.audit.audit_request(request, acts=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
@@ -100,7 +116,7 @@ class Pipeline:
             raise
         finally:
             if request.auth is not None and request.auth.num_uses == LAST_USE:
-                await parts.tokens.revoke_after_last_use(request.auth)
+                await parts.acl_resolver.get_token_store(request.auth).revoke_after_last_use(request.auth)
         parts.usage.count(request)
         if parts.audit.must_audit_response(request):
             await parts.audit.audit_response(request, response, None)
@@ -128,41 +144,49 @@ class Pipeline:
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
         return route
 
+    def _admit(self, request: Request, route: Route | None) -> None:
+        """Reject a request that the namespace does not serve, whoever sends it. The root namespace serves all."""
+
     # --- token ---------------------------------------------------------------------------------------
 
     def _authenticate(self, request: Request) -> None:
         declaration = request.declaration
-        tokens = self._parts.tokens
+        entry = self._parts.acl_resolver.lookup_token(request.token) if request.token else None
         if declaration is not None and declaration.unauthenticated:
-            entry = tokens.lookup(request.token) if request.token else None
             if entry is not None and is_address_allowed(request.remote_address, entry.bound_cidrs):
                 request.auth = entry
                 self._resolve_identity(request)
             return
-        entry = tokens.lookup(request.token) if request.token else None
         if entry is None:
-            raise InvalidToken if request.token else PermissionDenied
+            raise self._build_token_error(request.token)
         if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied
         request.auth = entry
         self._resolve_identity(request)
 
+    def _build_token_error(self, token: str) -> PermissionDenied:
+        """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
+        if not token:
+            return PermissionDenied()
+        return PolicyDenied() if self._boundary.is_tenant_token(token) else InvalidToken()
+
     def _resolve_identity(self, request: Request) -> None:
         entry = request.auth
         if entry is None or not entry.entity_id:
             return
-        if not self._parts.identity.is_active(entry.entity_id):
+        policies = self._parts.acl_resolver.get_identity_policies(entry)
+        if policies is None:
             if request.declaration is not None and request.declaration.unauthenticated:
                 request.auth = None
                 return
             raise PermissionDenied
-        request.identity_policies = self._parts.identity.get_policies(entry.entity_id)
+        request.identity_policies = policies
 
     async def _consume_token_use(self, request: Request) -> None:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
-            request.auth = await self._parts.tokens.consume_use(request.auth)
+            request.auth = await self._parts.acl_resolver.get_token_store(request.auth).consume_use(request.auth)
 
     def _resolve_create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""
@@ -199,6 +223,7 @@ class Pipeline:
         if not request.is_allowed:
             raise PolicyDenied
         request.granting_policies = decision.granting_policies
+        request.granting_namespaces = decision.granting_namespaces
         if decision.page_limit:
             request.page_limit = decision.page_limit
             if request.data.get("limit") in {None, "max"}:
@@ -310,7 +335,7 @@ def _require_and_truncate_list(data: dict[str, Any], limit: int) -> None:
         data["key_info"] = {name: key_info[name] for name in names[:limit] if name in key_info}
 
 
-async def _read_body(request: Request) -> None:
+async def read_body(request: Request) -> None:
     """Decode the body. It may be large only if the path requires a token and the caller presented a valid one."""
     unread, declaration = request.unread, request.declaration
     if unread is not None:

@@ -12,13 +12,12 @@ from strongroom_node.core.thread_pool import ThreadPool
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.lease import PendingCreation
 from strongroom_node.expiration.tasks import TaskStore, build_task_key
-from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import Connection
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.tasks import Task
@@ -34,7 +33,6 @@ class EngineServices:
     now: Callable[[], float]
     mounts: MountTable
     policies: PolicyStore
-    identity: IdentityStore
     engine_work: ThreadPool
     long_work: ThreadPool
     login_work: ThreadPool
@@ -43,7 +41,8 @@ class EngineServices:
     intents: IntentStore
     tasks: TaskStore
     connections: ExternalSystems
-    namespace: Namespace = ROOT_NAMESPACE
+    acl_resolver: ACLResolver
+    namespace: Namespace
 
 
 class MountSystemView:
@@ -85,21 +84,18 @@ class MountSystemView:
 
     def entity_info(self, entity_id: str) -> dict[str, Any] | None:
         """Return the name, metadata and aliases of an entity."""
-        return self._services.identity.get_entity_info(entity_id)
+        return self._services.acl_resolver.find_identity_store(entity_id).get_entity_info(entity_id)
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """Fill in the identity templates of a string."""
-        return render_template(
-            text, self._services.identity.get_template_context(entity_id) if entity_id else None, refused
-        )
+        identity = self._services.acl_resolver.find_identity_store(entity_id) if entity_id else None
+        return render_template(text, None if identity is None else identity.get_template_context(entity_id), refused)
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount."""
         if request.auth is None or request.declaration is None:
             return False
-        acl = await ACLResolver(self._services.policies, self._services.identity).load_acl(
-            request.auth, request.identity_policies
-        )
+        acl = await self._services.acl_resolver.load_acl(request.auth, request.identity_policies)
         path, wrap_ttl = self._mount.path + relative, request.wrap_ttl
         decision = acl.check(request.operation, path, request.data, wrap_ttl, wrap_ttl > 0, request.declaration.fields)
         return decision.allowed and (decision.sudo or not request.declaration.sudo)

@@ -31,8 +31,9 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import WRAPPING
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 INVALID_TOKEN: Final = "wrapping token is not valid or does not exist"
 NOTHING_FOUND: Final = "no information found; wrapping token may be from a previous Vault version"
@@ -81,13 +82,26 @@ class ResponseWrapper:
     PATHS: Final = frozenset({"sys/wrapping/lookup", "sys/wrapping/unwrap", "sys/wrapping/rewrap"})
 
     def __init__(
-        self, barrier: Barrier, tokens: TokenStore, now: Callable[[], float], api_address: Callable[[], str]
+        self,
+        scope: Scope,
+        tokens: TokenStore,
+        now: Callable[[], float],
+        api_address: Callable[[], str],
+        key_view: StorageView,
+        find_holder: Callable[[str], "ResponseWrapper | None"],
     ) -> None:
+        """Create one namespace's wrapper.
+
+        `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it. `find_holder`
+        returns the wrapper of a token's namespace, or None if that is this one: the token is its holder's credential,
+        so it can be unwrapped from any namespace.
+        """
+        self._find_holder = find_holder
         self._tokens = tokens
         self._now = now
         self._api_address = api_address
-        self._cubbyholes = barrier.view("cubbyhole/")
-        self._core = barrier.view("core/")
+        self._cubbyholes = scope.view("cubbyhole/")
+        self._core = key_view
 
     def build_rotation_records(self) -> dict[str, None]:
         """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
@@ -106,11 +120,11 @@ class ResponseWrapper:
                 raise BadRequest("error validating wrapping token: could not decode token in request body")
             if not token:
                 raise BadRequest("error validating wrapping token: empty token in request body")
-            plain = self._extract_token(token)
+            plain = self.extract_token(token)
             request.data["token"] = plain
         else:
-            plain = request.token = self._extract_token(request.token)
-        if self._lookup_wrapping_entry(plain) is None:
+            plain = request.token = self.extract_token(request.token)
+        if (self._find_holder(plain) or self)._lookup_wrapping_entry(plain) is None:  # noqa: SLF001
             raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
@@ -171,6 +185,8 @@ class ResponseWrapper:
             if stored is None:
                 raise BadRequest(NOTHING_FOUND)
             return _STORED_RESPONSE_DECODER.decode(stored).response.encode()
+        if (holder := self._find_holder(token)) is not None:
+            return await holder.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -178,6 +194,8 @@ class ResponseWrapper:
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
+        if (holder := self._find_holder(token)) is not None:
+            return await holder.rewrap(token)
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
             renewed = msgspec.structs.replace(record, creation_time=self._now())
@@ -187,7 +205,9 @@ class ResponseWrapper:
 
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest."""
-        entry = self._lookup_wrapping_entry(self._extract_token(token))
+        if (holder := self._find_holder(token)) is not None:
+            return holder.lookup(token)
+        entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
         record = self._cubbyholes.get_checked(f"{entry.key}/wrapinfo", decode_record)
@@ -205,7 +225,7 @@ class ResponseWrapper:
 
     def _consume_token(self, tx: Transaction, token: str) -> tuple[WrapRecord, bytes]:
         """Read the wrapped response and delete its token."""
-        entry = self._lookup_wrapping_entry(self._extract_token(token))
+        entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID_TOKEN)
         cubbyhole_tx = tx.at(self._cubbyholes)
@@ -252,7 +272,7 @@ class ResponseWrapper:
         size = _COORDINATE_BYTES
         return f"{message}.{_encode_base64url(r.to_bytes(size, 'big') + s.to_bytes(size, 'big'))}"
 
-    def _extract_token(self, token: str) -> str:
+    def extract_token(self, token: str) -> str:
         """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token

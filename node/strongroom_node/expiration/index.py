@@ -22,7 +22,7 @@ import msgspec
 from strongroom_node.expiration.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
 from strongroom_node.expiration.time_slices import Pacer
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 DUE_IMMEDIATELY: Final = 1.0
@@ -89,10 +89,10 @@ def build_system_key(mount_accessor: str, system: str) -> str:
 class LeaseIndex:
     """Reads and writes the indexes. Write methods join the caller's transaction, whatever its view."""
 
-    def __init__(self, barrier: Barrier) -> None:
-        """Create the index without reading anything."""
-        self.view = barrier.view("lease/")
-        self.turns = Pacer()
+    def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
+        """Create the index without reading anything. Namespaces that share a `pacer` take turns."""
+        self.view = scope.view("lease/")
+        self.turns = pacer or Pacer()
         self._listener: Callable[[float], None] | None = None
 
     def set_listener(self, listener: Callable[[float], None] | None) -> None:

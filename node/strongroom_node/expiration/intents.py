@@ -20,7 +20,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -54,7 +54,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expire_time, ttl = min(expire_time, last_moment), min(ttl, last_moment - now)
     path = request.path.rstrip("/")
     lease = Lease(
-        id=generate_lease_id(path, now),
+        id=generate_lease_id(path, now) + request.resolved_namespace.suffix,
         path=path,
         token=owner.parent if owner.type == "batch" else owner.key,
         kind=secret.kind,
@@ -80,7 +80,7 @@ class IntentStore:
 
     def __init__(
         self,
-        barrier: Barrier,
+        scope: Scope,
         index: LeaseIndex,
         tokens: TokenStore,
         now: Callable[[], float],
@@ -89,7 +89,7 @@ class IntentStore:
         self.index = index
         self.tokens = tokens
         self.require_active = require_active
-        self._barrier = barrier
+        self._scope = scope
         self._now = now
 
     def intend(
@@ -108,7 +108,7 @@ class IntentStore:
         that cannot own a lease.
         """
         lease, warnings = compute_lease(request, secret, limits, self._now())
-        engine_view = self._barrier.view("" if request.mount is None else request.mount.storage_prefix)
+        engine_view = self._scope.view("" if request.mount is None else request.mount.storage_prefix)
         lease = replace(lease, system=system)
         return LeaseIntent(self, lease, making, secret, warnings, engine_view, require_live, due_seconds)
 

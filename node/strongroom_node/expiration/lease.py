@@ -31,7 +31,7 @@ def shorten_lease_id(lease_id: str) -> str:
     IDs of earlier versions end in 24 random characters, and use a hash instead. When a node of such a version revokes a
     newer lease, it leaves the token's index entry behind, which is deleted with the token.
     """
-    name = lease_id.rpartition("/")[2]
+    name = lease_id.rpartition("/")[2].partition(".")[0]  # without the suffix of a namespace
     if len(name) == _TIME_CHARACTERS + _RANDOM_CHARACTERS:
         return name
     return hashlib.sha256(lease_id.encode()).hexdigest()[:40]

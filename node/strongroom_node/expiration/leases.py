@@ -14,8 +14,8 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
-from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import InputRefused
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 PAGE_SIZE: Final = 256
@@ -33,11 +33,11 @@ async def skip_prolong(_lease: Lease, _expire_time: float) -> None:
 
 
 class LeaseStore:
-    """All leases of the cluster. `now` returns Unix seconds, and `pause` sleeps for a number of seconds."""
+    """All leases of a namespace. `now` returns Unix seconds, and `pause` sleeps for a number of seconds."""
 
     def __init__(
         self,
-        barrier: Barrier,
+        scope: Scope,
         index: LeaseIndex,
         tokens: TokenStore,
         now: Callable[[], float],
@@ -47,7 +47,7 @@ class LeaseStore:
         self.now = now
         self.removal = LeaseRevoker(index, now, secrets, pause)
         self._index = index
-        self._view = barrier.view("lease/")
+        self._view = scope.view("lease/")
         self._tokens = tokens
         self._renewals: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -200,6 +200,26 @@ class LeaseStore:
             else:
                 await self.schedule_revocation(*lease_ids)
             after = names[-1]
+
+    async def expire_all(self) -> None:
+        """Revoke all tokens, and make all other leases due, even irrevocable ones.
+
+        Leases that have expired already keep their retry times, and so do intents.
+        """
+        after = ""
+        while lease_ids := self._view.walk("id", after, PAGE_SIZE):
+            await self._index.turns.wait_for_slot()
+            now = self.now()
+            leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]
+            self._index.evict_cached(leases)
+            await self.schedule_revocation(
+                *(
+                    lease.id
+                    for lease in leases
+                    if lease.is_token or lease.is_irrevocable or (lease.expire_time > now and lease.making is None)
+                )
+            )
+            after = lease_ids[-1]
 
     async def _revoke_leases(self, lease_ids: list[str], *, force: bool) -> None:
         leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]

@@ -5,6 +5,7 @@ key>` indexes it by time. Tasks do not use `due/`, because the first release wou
 recognize.
 """
 
+import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -86,9 +87,14 @@ class TaskRunner:
         self._busy: Counter[str] = Counter()
         self._begins_at = 0.0
 
-    def on_became_active(self) -> None:
-        """Start the takeover delay, because this node has become active."""
-        self._begins_at = self._now() + TAKEOVER_DELAY_SECONDS
+    def on_became_active(self, since: float | None = None) -> None:
+        """Start the takeover delay, because this node has become active at `since`, or now."""
+        self._begins_at = (self._now() if since is None else since) + TAKEOVER_DELAY_SECONDS
+
+    def find_next_due(self, tx: Transaction) -> float:
+        """Return when the first task may start, as the transaction sees it; infinity if there is none."""
+        first = tx.at(self._tasks.view).walk("when", limit=1)
+        return max(self._begins_at, parse_due_key(first[0])[0]) if first else math.inf
 
     async def start_due_tasks(self) -> float | None:
         """Start the due tasks, and return the next due time, or None."""

@@ -1,13 +1,15 @@
 """The worker that revokes leases when they are due. Its state is in the store, so it resumes at once on failover."""
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 import structlog
 
-from strongroom_node.expiration.index import DueEntry, LeaseIndex, build_due_key
+from strongroom_node.expiration.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.expiration.schedule import plan_revocations
@@ -17,12 +19,16 @@ from strongroom_node.expiration.tidy import LeaseTidy
 from strongroom_node.tokens.record import build_due_name
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
+from strongroom_storage.transaction import Transaction
 
 BATCH_SIZE: Final = 8
 """Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
 ROUND_SECONDS: Final = 0.2
 """Minimum interval between rounds, so that nearby expiries share a commit. Expiry is still enforced immediately."""
+
+BUSY_SCAN_SECONDS: Final = 1.0
+"""The interval between scans of `run_until_idle` while it waits for external systems."""
 
 CORRUPT_RETRY_SECONDS: Final = 3600.0
 
@@ -49,6 +55,8 @@ class ExpirationWorker:
         self._sleeps_until = float("-inf")
         self._earliest = float("inf")
         self._tidying: dict[str, None] = {}
+        self.wake: Callable[[], None] = self._wake.set
+        """Starts a round. A namespace without a loop of its own replaces it."""
 
     async def run(self) -> None:
         """Run until canceled. After a storage error, the round is retried a second later."""
@@ -78,9 +86,37 @@ class ExpirationWorker:
             self._index.set_listener(None)
             await self.stop()
 
-    def on_became_active(self) -> None:
-        """Start the takeover delay for tasks, because this node has become active."""
-        self._tasks.on_became_active()
+    async def run_until_idle(self, *, with_tasks: bool = True) -> None:
+        """Process what is due, and return when no revocation, task or tidy is running. Raises StorageError.
+
+        Namespaces other than root use this instead of `run`, and are closed in between.
+        """
+        is_busy, rounds = True, 0
+        try:
+            while is_busy or self._tidying:
+                if rounds > 1:  # the second round usually only confirms that nothing is left
+                    await asyncio.sleep(ROUND_SECONDS)
+                await self.scan_due(with_tasks=with_tasks)
+                await self._run_pending_tidies()
+                is_busy, rounds = True, rounds + 1
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(BUSY_SCAN_SECONDS):
+                        is_busy = await self.systems.running.join() or await self._tasks.running.join()
+        finally:
+            await self.stop()
+
+    def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
+        """Return when the worker has work next, as the transaction sees it; infinity for never."""
+        first = tx.at(self._index.view).walk("due", limit=1)
+        return min(
+            parse_due_key(first[0])[0] if first else math.inf,
+            self.systems.get_next_probe_time() or math.inf,
+            self._tasks.find_next_due(tx) if with_tasks else math.inf,
+        )
+
+    def on_became_active(self, since: float | None = None) -> None:
+        """Start the takeover delay for tasks, because this node has become active at `since`, or now."""
+        self._tasks.on_became_active(since)
 
     async def stop(self) -> None:
         """Cancel running revocations and tasks. Nothing is lost, because they stay due."""
@@ -92,7 +128,7 @@ class ExpirationWorker:
         if what in self._tidying:
             return False
         self._tidying[what] = None
-        self._wake.set()
+        self.wake()
         return True
 
     async def revoke_all_due(self) -> float | None:
@@ -105,7 +141,7 @@ class ExpirationWorker:
             if not (await self.systems.running.join() or await self._tasks.running.join()):
                 return next_at
 
-    async def scan_due(self) -> float | None:
+    async def scan_due(self, *, with_tasks: bool = True) -> float | None:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
         first, next_at = "", None
         while True:
@@ -114,7 +150,11 @@ class ExpirationWorker:
                 break  # a repeated entry could not even be rescheduled
             first = expired  # the leases of the revoked tokens are now due
         self.systems.start_workers()
-        times = (next_at, self.systems.get_next_probe_time(), await self._tasks.start_due_tasks())
+        times = (
+            next_at,
+            self.systems.get_next_probe_time(),
+            await self._tasks.start_due_tasks() if with_tasks else None,
+        )
         return min((at for at in times if at is not None), default=None)
 
     async def _process_due_entries(self) -> tuple[str, float | None]:

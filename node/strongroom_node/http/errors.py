@@ -36,6 +36,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
 }
 
 _REJECTIONS: Final = (
+    sdk.NamespaceLocked,
     sdk.NoActiveNode,
     sdk.NotInitialized,
     sdk.Sealed,

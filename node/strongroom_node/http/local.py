@@ -11,7 +11,7 @@ from strongroom_node.http.fields import decode_small_body
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import build_json_response
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.sdk.errors import format_multierror
+from strongroom_node.sdk.errors import RootNamespaceOnly, format_multierror
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
 from strongroom_storage.crypto.entropy import random_uuid
@@ -135,6 +135,11 @@ async def handle_ceremony(
 def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
     raise WireError(405, format_multierror("unsupported operation"))
+
+
+def reject_outside_root(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
+    """Reject an init, unseal, rekey or join request on a listener with `chroot_namespace`."""
+    raise RootNamespaceOnly
 
 
 def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:

@@ -4,6 +4,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
+from multidict import CIMultiDict
+
 from strongroom_node.core.components import Components
 from strongroom_node.ha.gateway import RequestRunner
 from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
@@ -20,6 +22,8 @@ from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.namespaces.boundary import CHROOT_HEADER
+from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
     from strongroom_node.http.server.connection import HTTPConnection
 
 API_PREFIX: Final = "/v1/"
+NAMESPACE_HEADER: Final = "X-Vault-Namespace"
 _METRICS: Final = "sys/metrics"
 
 
@@ -41,6 +46,7 @@ class Responder(ABC):
         """Create a responder that passes API requests to `handle`."""
         self.handle = handle
         self.parts = parts
+        self._cluster_id = parts.settings.cluster_id
         self.apply_settings(settings)
 
     def apply_settings(self, settings: ListenerSettings) -> None:
@@ -54,6 +60,8 @@ class Responder(ABC):
             self.local["sys/in-flight-req"] = local.handle_in_flight
         if settings.rekey_disabled:
             self.local |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
+        if settings.chroot_namespace:  # its clients are a tenant's, and these paths concern the whole node
+            self.local |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_outside_root)
         if settings.generate_root_disabled:
             self.local |= dict.fromkeys(local.GENERATE_ROOT_PATHS, local.reject_disabled_endpoint)
 
@@ -81,7 +89,7 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
             result = build_exception_response(error)
         if not isinstance(result, EncodedResponse):
-            return result if cors is None else _add_cors_headers(result, cors)
+            return result if cors is None else _add_headers(result, cors.headers)
         if cors is not None:
             result = result.adding(cors.headers)
         return result
@@ -118,7 +126,10 @@ class Responder(ABC):
         request.upload = upload
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
-        pending = self._call_core(request, head.target)
+        if request.namespace or settings.chroot_namespace:
+            pending = self._call_core_in_namespace(request, head.target, settings.chroot_namespace)
+        else:
+            pending = self._call_core(request, head.target)
         return apply_preferences(pending, head.headers["Prefer"]) if "Prefer" in head.headers else pending
 
     @abstractmethod
@@ -137,6 +148,19 @@ class Responder(ABC):
         `is_local_client` is false for a join request from another machine.
         """
 
+    def _call_core_in_namespace(
+        self, request: Request, target: str, chroot: str
+    ) -> Coroutine[Any, Any, EncodedResponse]:
+        """Handle a request below the listener's `chroot` namespace, if any, and echo the namespace that it names."""
+        named = request.namespace
+        if chroot:
+            headers = CIMultiDict(request.headers)
+            headers[CHROOT_HEADER] = chroot
+            request.namespace, request.headers = f"{chroot}/{named}" if named else chroot, headers
+        pending = self._call_core(request, target)
+        is_echoed = named.isascii() and named.isprintable() and 0 < len(named) <= PATH_CHARACTERS_MAX
+        return _add_headers(pending, {NAMESPACE_HEADER: named}) if is_echoed else pending
+
     async def _call_core(self, request: Request, target: str) -> EncodedResponse:
         try:
             response = await self.handle(request)
@@ -146,7 +170,7 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
-            return encoded.adding({INDEX_HEADER: format_index_header(self.parts.settings.cluster_id(), request.index)})
+            return encoded.adding({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
         return encoded
 
 
@@ -182,5 +206,5 @@ class CoreResponder(Responder):
             return build_exception_response(error)
 
 
-async def _add_cors_headers(work: Coroutine[Any, Any, EncodedResponse], cors: CORSDecision) -> EncodedResponse:
-    return (await work).adding(cors.headers)
+async def _add_headers(work: Coroutine[Any, Any, EncodedResponse], headers: dict[str, str]) -> EncodedResponse:
+    return (await work).adding(headers)

@@ -101,6 +101,8 @@ class ListenerSettings:
     head_bytes_max: int = HEAD_BYTES_MAX
     connections_max: int = CONNECTIONS_MAX
     requires_request_header: bool = False
+    chroot_namespace: str = ""
+    """The namespace below which all requests are addressed, without outer slashes; empty for root."""
     custom_headers: dict[str, dict[str, str]] = field(default_factory=dict)
     """Header names and values, keyed by `default`, a status class such as `2xx`, or a status such as `404`."""
     cors: "CORSSettings | None" = None

@@ -166,17 +166,30 @@ def compute_member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[
     return [*((entity_id, False) for entity_id in left), *((entity_id, True) for entity_id in joined)]
 
 
-def change_members(tx: Transaction, group_id: str, changes: Iterable[MemberChange]) -> None:
-    """Apply membership changes. Raise BadRequest if an added entity does not exist or would be in too many groups."""
+def change_members(
+    tx: Transaction, group_id: str, changes: Iterable[MemberChange], ancestors: Iterable[RecordReader] = ()
+) -> None:
+    """Apply membership changes. Raise BadRequest if an added entity does not exist or would be in too many groups.
+
+    An entity may also belong to one of the `ancestors` of the namespace.
+    """
+    sources = (tx, *ancestors)
     for entity_id, joins in changes:
         if not joins:
             remove_member(tx, group_id, entity_id)
             continue
-        if not keys.is_id(entity_id) or tx.get_checked(keys.ENTITY + entity_id, decode_entity) is None:
+        if not has_entity(sources, entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         if _has_reached_group_limit(tx, entity_id):
             raise BadRequest(f"entity {entity_id} is in {GROUPS_MAX} groups already, which is the limit")
         add_member(tx, group_id, entity_id)
+
+
+def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
+    """Return whether one of the views or transactions has an entity with exactly this ID."""
+    return keys.is_id(entity_id) and any(
+        source.get_checked(keys.ENTITY + entity_id, decode_entity) is not None for source in sources
+    )
 
 
 def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:

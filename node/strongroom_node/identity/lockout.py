@@ -8,12 +8,15 @@ than the counter reset interval.
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, Generic, TypeVar
 
 from strongroom_node.sdk.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names import fold_case, strip_accents
+from strongroom_node.sdk.namespace import ROOT_ID
+
+T = TypeVar("T")
 
 COUNTERS_MAX: Final = 50_000
 LOCKS_MAX: Final = 50_000
@@ -71,22 +74,69 @@ def count_failure(rule: LockoutRule, before: LoginFailures | None, now: float) -
     return LoginFailures(before.count + 1, now)
 
 
-class UserLockout:
-    """Failed login counters and lockouts, by mount and alias.
+class _UserTable(Generic[T]):
+    """A value per namespace and user. When it is full, the namespace with the most entries loses its oldest.
 
-    `now` returns Unix seconds. `server` is the server-wide configuration, keyed by auth method type or by "all".
+    A tenant can therefore not lift the lockouts of others by flooding the table.
     """
 
-    def __init__(self, now: Callable[[], float], server: Mapping[str, Any] | None = None) -> None:
-        """Start with no counters and no lockouts."""
-        self._now = now
+    def __init__(self, entries_max: int) -> None:
+        self.size, self.entries_max = 0, entries_max
+        self._by_namespace: dict[str, OrderedDict[User, T]] = {}
+
+    def get_users(self, namespace_id: str) -> Mapping[User, T]:
+        return self._by_namespace.get(namespace_id, {})
+
+    def pop(self, namespace_id: str, user: User) -> T | None:
+        users = self._by_namespace.get(namespace_id)
+        if users is None or user not in users:
+            return None
+        self.size -= 1
+        if len(users) == 1:
+            del self._by_namespace[namespace_id]
+        return users.pop(user)
+
+    def put(self, namespace_id: str, user: User, value: T) -> None:
+        self.pop(namespace_id, user)
+        self._by_namespace.setdefault(namespace_id, OrderedDict())[user] = value
+        self.size += 1
+        if self.size > self.entries_max:
+            largest, users = max(self._by_namespace.items(), key=lambda item: len(item[1]))
+            self.pop(largest, next(iter(users)))
+
+
+class LockoutTables:
+    """The counters and lockouts of all namespaces, which outlive an evicted namespace.
+
+    `server` is the server-wide configuration, keyed by auth method type or by "all".
+    """
+
+    def __init__(self, server: Mapping[str, Any] | None = None) -> None:
         self.server = server or {}
-        self._failures: OrderedDict[User, LoginFailures] = OrderedDict()
-        self._locked: OrderedDict[User, float] = OrderedDict()
+        self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
+        self.locked: _UserTable[float] = _UserTable(LOCKS_MAX)
+
+
+class UserLockout:
+    """One namespace's failed login counters and lockouts, by mount and alias. `now` returns Unix seconds."""
+
+    def __init__(
+        self, now: Callable[[], float], tables: LockoutTables | None = None, namespace_id: str = ROOT_ID
+    ) -> None:
+        """Use the namespace's part of the tables."""
+        self._now = now
+        self._tables = tables = tables or LockoutTables()
+        self._failures, self._locked = tables.failures, tables.locked
+        self._namespace_id = namespace_id
+
+    @property
+    def server(self) -> Mapping[str, Any]:
+        """Return the server-wide configuration."""
+        return self._tables.server
 
     def configure(self, server: Mapping[str, Any]) -> None:
         """Replace the server-wide configuration."""
-        self.server = server
+        self._tables.server = server
 
     def get_rule(self, mount: Mount) -> LockoutRule:
         """Return a mount's lockout settings. Its own take precedence over those of its type, then those for "all"."""
@@ -99,11 +149,11 @@ class UserLockout:
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
         user = _build_user_key(mount.accessor, alias)
-        until = self._locked.get(user)
+        until = self._locked.get_users(self._namespace_id).get(user)
         if until is None:
             return
         if until <= self._now():
-            del self._locked[user]
+            self._locked.pop(self._namespace_id, user)
         elif not self.get_rule(mount).disabled:
             raise PermissionDenied
 
@@ -118,28 +168,26 @@ class UserLockout:
         if rule.disabled:
             return
         now, user = self._now(), _build_user_key(mount.accessor, alias)
-        failures = count_failure(rule, self._failures.pop(user, None), now)
+        failures = count_failure(rule, self._failures.pop(self._namespace_id, user), now)
         if failures.count >= rule.threshold:
             self._lock_user(user, now + rule.duration, now)
             return
-        self._failures[user] = failures
-        if len(self._failures) > COUNTERS_MAX:
-            self._failures.popitem(last=False)
+        self._failures.put(self._namespace_id, user, failures)
 
     def record_success(self, mount: Mount, alias: str) -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias)
-        self._failures.pop(_build_user_key(mount.accessor, alias), None)
+        self._failures.pop(self._namespace_id, _build_user_key(mount.accessor, alias))
 
     def unlock(self, accessor: str, alias: str) -> None:
         """Clear a user's lockout and failure counter."""
-        self._locked.pop(_build_user_key(accessor, alias), None)
-        self._failures.pop(_build_user_key(accessor, alias), None)
+        self._locked.pop(self._namespace_id, _build_user_key(accessor, alias))
+        self._failures.pop(self._namespace_id, _build_user_key(accessor, alias))
 
     def list_locked(self, now: float) -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor."""
         locked_users: dict[str, list[str]] = {}
-        for (accessor, alias), until in self._locked.items():
+        for (accessor, alias), until in self._locked.get_users(self._namespace_id).items():
             if until > now:
                 locked_users.setdefault(accessor, []).append(alias)
         return locked_users
@@ -147,16 +195,15 @@ class UserLockout:
     def delete_for_mount(self, accessor: str) -> None:
         """Delete the counters and lockouts of a mount's users."""
         for table in (self._failures, self._locked):
-            for user in [user for user in table if user[0] == accessor]:
-                del table[user]
+            for user in [user for user in table.get_users(self._namespace_id) if user[0] == accessor]:
+                table.pop(self._namespace_id, user)
 
     def _lock_user(self, user: User, until: float, now: float) -> None:
-        self._locked[user] = until
-        if len(self._locked) > LOCKS_MAX:
-            for old in [old for old, end in self._locked.items() if end <= now]:
-                del self._locked[old]
-        if len(self._locked) > LOCKS_MAX:
-            self._locked.popitem(last=False)
+        locked, namespace_id = self._locked, self._namespace_id
+        if locked.size >= locked.entries_max:
+            for old in [old for old, end in locked.get_users(namespace_id).items() if end <= now]:
+                locked.pop(namespace_id, old)
+        locked.put(namespace_id, user, until)
 
 
 def _build_user_key(accessor: str, alias: str) -> User:

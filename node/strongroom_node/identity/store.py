@@ -1,8 +1,7 @@
 """Look up entities and their policies for requests, and update them at login."""
 
-from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
@@ -13,12 +12,14 @@ from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
+from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names import lower_case
 from strongroom_node.sdk.timestamps import micros
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 ENTITY_CACHE_SIZE: Final = 10_000
 """Maximum number of entities with a cached `ResolvedEntity`; about 1 KiB each."""
@@ -35,6 +36,7 @@ class ResolvedEntity:
     is_active: bool
     policies: tuple[str, ...] = ()
     context: IdentityContext | None = None
+    merged_ids: tuple[str, ...] = ()
 
 
 _UNKNOWN_ENTITY: Final = ResolvedEntity(is_active=False)
@@ -60,14 +62,26 @@ class IdentityStore:
     checked. A change to a group (`generation("groups")`) invalidates the whole cache. `now` returns Unix seconds.
     """
 
-    def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
-        """Read nothing yet, because the barrier may still be sealed."""
-        self.oidc = barrier.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache
-        self._barrier = barrier
-        self.view = barrier.view("identity/")
-        self.mfa = MFAStore(barrier, now)
+    def __init__(
+        self,
+        scope: Scope,
+        now: Callable[[], float],
+        budget: CacheBudget | None = None,
+        ancestors: tuple[StorageView, ...] = (),
+    ) -> None:
+        """Read nothing yet, because the barrier may still be sealed.
+
+        `ancestors` are the `identity/` views of the namespace's ancestors, whose entities and groups may be members.
+        """
+        self.ancestors = ancestors
+        self._budget = budget or CacheBudget(ENTITY_CACHE_SIZE)
+        self._guests: dict[str, tuple[ResolvedEntity, tuple[int, int], ResolvedEntity]] = {}
+        self.oidc = scope.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache
+        self._scope = scope
+        self.view = scope.view("identity/")
+        self.mfa = MFAStore(scope, now)
         self._clock = now
-        self._standings: OrderedDict[str, _CacheEntry] = OrderedDict()
+        self._standings: dict[str, _CacheEntry] = {}
         self._epoch = self._generation = self._groups_generation = -1
 
     def now(self) -> int:
@@ -78,15 +92,15 @@ class IdentityStore:
 
     def is_active(self, entity_id: str) -> bool:
         """Return False if the entity is disabled or deleted, in which case its tokens are unusable."""
-        return self._get_resolved(entity_id).is_active
+        return self.resolve(entity_id).is_active
 
     def get_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the sorted policies of the entity and all its groups."""
-        return self._get_resolved(entity_id).policies
+        return self.resolve(entity_id).policies
 
     def get_template_context(self, entity_id: str) -> IdentityContext | None:
         """Return the entity's values for policy templates."""
-        return self._get_resolved(entity_id).context
+        return self.resolve(entity_id).context
 
     def get_entity_info(self, entity_id: str) -> dict[str, Any] | None:
         """Return the entity data that engines may see."""
@@ -295,14 +309,36 @@ class IdentityStore:
 
     # --- cached entity status ------------------------------------------------------------------------
 
-    def _get_resolved(self, entity_id: str) -> ResolvedEntity:
-        epoch = self._barrier.backend.epoch
+    def resolve_guest(self, guest: ResolvedEntity) -> ResolvedEntity:
+        """Return an ancestor's entity as this namespace sees it: with the groups that it has here, and their policies.
+
+        `guest` is the entity as the parent namespace sees it.
+        """
+        context = guest.context
+        if context is None:
+            return guest
+        generations = self._scope.generation("identity"), self._scope.generation("groups")
+        cached = self._guests.get(context.id)
+        if cached is not None and cached[0] is guest and cached[1] == generations:
+            return cached[2]
+        group_ids = list_guest_group_ids(self.view, guest)
+        joined = [group for group_id in group_ids if (group := self.get_group(group_id)) is not None]
+        if joined:
+            context = replace(context, groups=(*context.groups, *map(_build_group_context, joined)))
+        policies = tuple(sorted({name for group in joined for name in group.policies or ()}))
+        resolved = replace(guest, policies=policies, context=context)
+        self._budget.put(self._guests, context.id, (guest, generations, resolved))
+        return resolved
+
+    def resolve(self, entity_id: str) -> ResolvedEntity:
+        """Return all that a request needs from an entity, as the same object while it is unchanged."""
+        epoch = self._scope.backend.epoch
         if epoch != self._epoch:
-            groups_generation = self._barrier.generation("groups")
+            groups_generation = self._scope.generation("groups")
             if groups_generation != self._groups_generation:
                 self._standings.clear()
             self._epoch, self._groups_generation = epoch, groups_generation
-            self._generation = self._barrier.generation("identity")
+            self._generation = self._scope.generation("identity")
         cached = self._standings.get(entity_id)
         if cached is not None and cached.generation == self._generation:
             return cached.standing
@@ -310,9 +346,7 @@ class IdentityStore:
         joined = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
         if cached is None or cached.entity is not entity or cached.joined != joined:
             cached = _CacheEntry(entity, joined, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity))
-            self._standings[entity_id] = cached
-            if len(self._standings) > ENTITY_CACHE_SIZE:
-                self._standings.popitem(last=False)
+            self._budget.put(self._standings, entity_id, cached)
         cached.generation = self._generation
         return cached.standing
 
@@ -333,11 +367,24 @@ class IdentityStore:
                 )
                 for alias in entity.aliases
             ),
-            groups=tuple(
-                GroupContext(id=group.id, name=group.name, metadata=group.metadata or {}) for group in entity_groups
-            ),
+            groups=tuple(map(_build_group_context, entity_groups)),
         )
-        return ResolvedEntity(not entity.disabled, tuple(policies), context)
+        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged)
+
+
+def list_guest_group_ids(view: StorageView, guest: ResolvedEntity) -> list[str]:
+    """Return the groups in a namespace's `identity/` view that an ancestor's entity belongs to, directly or not."""
+    if guest.context is None:
+        return []
+    entity_ids = (guest.context.id, *guest.merged_ids)
+    direct = {group_id for entity_id in entity_ids for group_id in groups.list_direct_groups(view, entity_id)}
+    if not view.list_page(keys.GROUP_PARENT, limit=1):  # saves one seek for each of the entity's groups
+        return sorted(direct)
+    return sorted(direct.union(groups.list_ancestors(view, [*direct, *(group.id for group in guest.context.groups)])))
+
+
+def _build_group_context(group: Group) -> GroupContext:
+    return GroupContext(id=group.id, name=group.name, metadata=group.metadata or {})
 
 
 def _apply_login_to_alias(

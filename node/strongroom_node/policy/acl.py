@@ -22,7 +22,7 @@ from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import Policy, ResolvedRule
 from strongroom_node.policy.segments import EXACT, Entry
-from strongroom_node.policy.table import RuleTable
+from strongroom_node.policy.table import SPELLINGS_MAX, RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.request import LISTS, Operation
@@ -83,6 +83,8 @@ class ACL:
             shared = self._shared.with_spelling(spelling)
             own = self._own if self._own is _EMPTY_TABLE else self._own.with_spelling(spelling, shared)
             denials = (WildcardDenial(spelling.one(denial.pattern), denial.expires) for denial in self._denials)
+            if len(self._by_spelling) >= SPELLINGS_MAX:
+                self._by_spelling.clear()
             acl = self._by_spelling[spelling] = ACL(shared, own, tuple(denials))
         return acl
 
@@ -164,12 +166,19 @@ class ACL:
         """Return False only if nothing is permitted at or below a folder, so that a scan can skip the folder."""
         return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)
 
-    def describe_resultant(self) -> dict[str, Any]:
-        """Return the data of sys/internal/ui/resultant-acl. As in Vault, segment rules are omitted."""
+    def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:
+        """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace.
+
+        As in Vault, segment rules are omitted.
+        """
         if self.is_root:
             return {"root": True}
         (exact, globs), (own_exact, own_globs) = self._shared.describe(), self._own.describe()
-        return {"root": False, "exact_paths": exact | own_exact, "glob_paths": globs | own_globs}
+        return {
+            "root": False,
+            "exact_paths": {namespace_path + path: rule for path, rule in (exact | own_exact).items()},
+            "glob_paths": {namespace_path + path: rule for path, rule in (globs | own_globs).items()},
+        }
 
 
 def _choose_list_rule(slashed: Entry | None, bare: Entry | None) -> Entry | None:
@@ -183,6 +192,9 @@ def _choose_list_rule(slashed: Entry | None, bare: Entry | None) -> Entry | None
 
 ROOT: Final = ACL(_EMPTY_TABLE, is_root=True)
 """The rules of the policy `root`, which allows everything."""
+
+NO_RULES: Final = ACL(_EMPTY_TABLE)
+"""The rules of a token outside its home namespace and that namespace's descendants."""
 
 
 class PolicySet:

@@ -9,6 +9,7 @@ from strongroom_node.policy import capability, parameters
 from strongroom_node.policy.parameters import Violation
 from strongroom_node.policy.rules import ParameterValues, PathRule
 from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation
 
 _CHECKED_PARAMETERS: Final = frozenset(
@@ -30,6 +31,8 @@ class Decision:
     """Names of the policies that grant the required capability, for audit entries."""
     page_limit: int = 0
     """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
+    granting_namespaces: tuple[Namespace, ...] = ()
+    """The namespace of each granting policy; empty if all belong to the token's home."""
 
     @property
     def capabilities(self) -> tuple[str, ...]:

@@ -3,9 +3,9 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, TypeVar
 
-from strongroom_node.policy.acl import ACL, PolicySet
+from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_TEXTS, DEFAULT_TEXT, IMMUTABLE, INTERNAL
 from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
 from strongroom_node.policy.password import (
@@ -17,11 +17,13 @@ from strongroom_node.policy.password import (
 )
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_storage.codec import pack, unpack
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import InputRefused
-from strongroom_storage.view import StorageView
+from strongroom_storage.scope import Scope
+from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
 
@@ -59,27 +61,35 @@ class StoredPolicy:
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
 
 
-class PolicyBarrier(Protocol):
-    """The part of the barrier that the store needs."""
+class PolicyCacheBudgets:
+    """The limits of the compiled policies of all namespaces together."""
 
-    def view(self, prefix: str) -> StorageView:
-        """Return the storage view below a prefix."""
-        ...
-
-    def generation(self, name: str) -> int:
-        """Return a counter that changes with every write to a class of paths."""
-        ...
+    def __init__(self) -> None:
+        self.policy_sets = CacheBudget(POLICY_SETS_MAX)
+        self.compiled = CacheBudget(COMPILED_MAX)
 
 
 class PolicyStore:
     """The policies below `sys/policy/`, accessed by name and compiled into ACLs for callers."""
 
-    def __init__(self, barrier: PolicyBarrier, now: Callable[[], float] = time.time) -> None:
-        """Set up the store, which loads policies on demand. `now` returns Unix seconds."""
-        self._barrier = barrier
+    def __init__(
+        self,
+        scope: Scope,
+        now: Callable[[], float] = time.time,
+        budgets: PolicyCacheBudgets | None = None,
+        *,
+        has_root: bool = True,
+    ) -> None:
+        """Set up the store, which loads policies on demand. `now` returns Unix seconds.
+
+        Without `has_root`, the policy `root` does not exist, so a token that names it gains nothing.
+        """
+        self._scope = scope
+        self._budgets = budgets or PolicyCacheBudgets()
+        self._has_root = has_root
         self._now = now
-        self._view = barrier.view("sys/policy/acl/")
-        self._passwords = barrier.view("sys/policy/password/")
+        self._view = scope.view("sys/policy/acl/")
+        self._passwords = scope.view("sys/policy/password/")
         self._generator = PasswordGenerator(random_bytes)
         self._policy_sets: dict[tuple[str, ...], PolicySet] = {}
         self._compiled: dict[tuple[tuple[str, ...], str], tuple[PolicySet, IdentityContext | None, ACL]] = {}
@@ -94,7 +104,8 @@ class PolicyStore:
 
     def list_names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal policies."""
-        return [*sorted({*self._view.walk(), "default"} - INTERNAL), "root"]
+        names = sorted({*self._view.walk(), "default"} - INTERNAL)
+        return [*names, ROOT_POLICY] if self._has_root else names
 
     def exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""
@@ -104,7 +115,7 @@ class PolicyStore:
         """Return a policy by its case-insensitive name. The text of `root` is empty."""
         name = name.lower()
         if name in IMMUTABLE:
-            return _BUILTIN[name]
+            return _BUILTIN[name] if self._has_root or name != ROOT_POLICY else None
         return self._view.get_checked(name, _decode_policy) or _BUILTIN.get(name)
 
     def get_index(self, name: str) -> int:
@@ -130,8 +141,12 @@ class PolicyStore:
 
     async def _put_policy(self, name: str, text: str) -> None:
         with self._view.transaction() as tx:
-            tx.put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
+            self.put_in(tx, name, text)
         await tx.commit()
+
+    def put_in(self, tx: Transaction, name: str, text: str) -> None:
+        """Store a valid policy in the caller's transaction."""
+        tx.at(self._view).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
 
     async def delete(self, name: str) -> None:
         """Delete a policy if it exists. Raises BadRequest for built-in policies."""
@@ -164,7 +179,7 @@ class PolicyStore:
         if not inline:
             _reject_large_inline_compile(policy_set.policies)
         acl = policy_set.compile_acl(identity, self._now())
-        _put_in_cache(self._compiled, key, (policy_set, identity, acl), COMPILED_MAX)
+        self._budgets.compiled.put(self._compiled, key, (policy_set, identity, acl))
         return acl
 
     async def precompile(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> None:
@@ -174,20 +189,20 @@ class PolicyStore:
                 self.get_acl(names, identity, inline=False)
             except PolicyNotCompiled:
                 generation, records, cached = (
-                    self._barrier.generation("policy"),
+                    self._scope.generation("policy"),
                     self.load_policies(names),
                     self._policy_sets.get(names),
                 )
                 policy_set, acl = await asyncio.to_thread(
                     _compile_policy_set, records, generation, cached, identity, self._now()
                 )
-                _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
+                self._budgets.policy_sets.put(self._policy_sets, names, policy_set)
                 identity = identity if policy_set.templated else None
                 key = (names, "" if identity is None else identity.id)
-                _put_in_cache(self._compiled, key, (policy_set, identity, acl), COMPILED_MAX)
+                self._budgets.compiled.put(self._compiled, key, (policy_set, identity, acl))
 
     def _load_policy_set(self, names: tuple[str, ...], *, inline: bool) -> PolicySet:
-        generation = self._barrier.generation("policy")
+        generation = self._scope.generation("policy")
         policy_set = self._policy_sets.get(names)
         if policy_set is not None and policy_set.generation == generation:
             return policy_set
@@ -198,7 +213,7 @@ class PolicyStore:
         if not inline:
             _reject_large_inline_compile(records)
         policy_set = PolicySet(tuple(stored.parse() for stored in records), generation)
-        _put_in_cache(self._policy_sets, names, policy_set, POLICY_SETS_MAX)
+        self._budgets.policy_sets.put(self._policy_sets, names, policy_set)
         return policy_set
 
     def load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
@@ -293,11 +308,3 @@ def _is_policy_set_current(policy_set: PolicySet, records: list[StoredPolicy]) -
     return len(policies) == len(records) and all(
         one is other.policy for one, other in zip(policies, records, strict=True)
     )
-
-
-def _put_in_cache(table: dict[Any, Any], key: Any, value: Any, size_max: int) -> None:
-    """Insert into a bounded cache, evicting the oldest entries first."""
-    table.pop(key, None)
-    while len(table) >= size_max:
-        del table[next(iter(table))]
-    table[key] = value

@@ -2,12 +2,15 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import Entry, SegmentRules
 from strongroom_node.sdk.spelling import Spelling
+
+SPELLINGS_MAX: Final = 1024
+"""Cached variants of one rule table. A token needs a few for each mount that it uses, in any number of namespaces."""
 
 
 class RuleTable:
@@ -70,6 +73,8 @@ class RuleTable:
         if table is None:
             concerned = (resolved for resolved in self.rules if spelling.concerns(resolved[1]))
             rules = ((policy, spelling.one(path), rule) for policy, path, rule in concerned)
+            if len(self._by_spelling) >= SPELLINGS_MAX:
+                self._by_spelling.clear()
             table = self._by_spelling[spelling] = RuleTable(rules, base=base)
         return table
 

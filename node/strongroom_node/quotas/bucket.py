@@ -31,6 +31,10 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     block_interval: float = 0.0
     inheritable: bool = False
 
+    def applies_in(self, namespace_path: str) -> bool:
+        """Return whether a quota that matches a path also applies in that path's namespace."""
+        return self.inheritable or self.path.endswith("*") or len(self.path) >= len(namespace_path)
+
     def rank_match(self, path: str) -> int:
         """Rank how specifically the quota matches a path: -1 for no match, 0 for global, higher for longer paths."""
         if not self.path:
@@ -65,8 +69,11 @@ class RateLimits:
         """Return whether any quota is restricted to a role."""
         return bool(self._of_roles)
 
-    def find_most_specific(self, path: str, role: str = "") -> RateLimit | None:
-        """Return the most specific matching quota. For a login, a quota for its role takes precedence."""
+    def find_most_specific(self, path: str, role: str = "", namespace_path: str = "") -> RateLimit | None:
+        """Return the most specific quota for a path from root. For a login, a quota for its role takes precedence.
+
+        A quota for an ancestor of the request's namespace applies only if it is inheritable.
+        """
         role_limits = self._of_roles.get(role)
         if role_limits is not None and (rule := role_limits.find_most_specific(path)) is not None:
             return rule
@@ -76,6 +83,8 @@ class RateLimits:
             candidates.append(self._plain.get(path[: at + 1]))
             at = path.rfind("/", 0, at)
         candidates.append(self._plain.get(""))
+        if namespace_path:
+            candidates = [rule for rule in candidates if rule is not None and rule.applies_in(namespace_path)]
         return max(
             (rule for rule in candidates if rule is not None), key=lambda rule: rule.rank_match(path), default=None
         )

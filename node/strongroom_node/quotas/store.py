@@ -53,6 +53,13 @@ def _get_login_role(request: Request, route: QuotaRoute | None) -> str:
         return ""  # the request will be rejected, but still counts
 
 
+def _is_exempt(path: str, patterns: tuple[str, ...]) -> bool:
+    for pattern in patterns:
+        if pattern and (path == pattern or (pattern[-1] in "/*" and path.startswith(pattern.rstrip("*")))):
+            return True
+    return False
+
+
 def _decode_rate_limit(value: bytes) -> RateLimit:
     return msgspec.msgpack.decode(value, type=RateLimit)
 
@@ -116,15 +123,14 @@ class QuotaStore:
         self._load()
         if not self._rules:
             return
-        if any(
-            request.path == path or (path[-1] in "/*" and request.path.startswith(path.rstrip("*")))
-            for path in self._config.rate_limit_exempt_paths + self._config.absolute_rate_limit_exempt_paths
-            if path
+        config, namespace_path = self._config, request.resolved_namespace.path
+        full_path = namespace_path + request.path
+        if _is_exempt(request.path, config.rate_limit_exempt_paths) or _is_exempt(
+            full_path, config.absolute_rate_limit_exempt_paths
         ):
             return
-        rule = self._limits.find_most_specific(
-            request.path, _get_login_role(request, route) if self._limits.has_roles else ""
-        )
+        role = _get_login_role(request, route) if self._limits.has_roles else ""
+        rule = self._limits.find_most_specific(full_path, role, namespace_path)
         if rule is None:
             return
         verdict = self._buckets.count_request(

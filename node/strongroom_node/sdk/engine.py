@@ -102,7 +102,9 @@ class EngineType:
     periodic: Callable[[Any], Awaitable[float | None]] | None = None
     """Awaited about once a minute on the active node, to process what an index in the store marks as due.
 
-    It may be canceled after 30 seconds, and resumes in the next round.
+    It may be canceled after 30 seconds, and resumes in the next round. It returns when it next has work, in Unix
+    seconds: `math.inf` for never, or None for the next round. Outside the root namespace it runs only then, and within
+    a minute of any write, so that an idle namespace stays closed.
     """
     connections: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""

@@ -26,6 +26,13 @@ class BadRequest(RequestError):
     """The request is invalid."""
 
 
+class RootNamespaceOnly(BadRequest):
+    """The path concerns the node or the cluster, and was requested in another namespace than root."""
+
+    def __init__(self) -> None:
+        super().__init__("operation only available in root namespace")
+
+
 class CredentialsInvalid(BadRequest):
     """The name or the credential is wrong; the response must not reveal which. Counts toward user lockout."""
 
@@ -104,6 +111,10 @@ class Sealed(RequestError):
 
 class Unavailable(RequestError):
     """This node cannot serve the request now; a retry, here or on another node, may succeed."""
+
+
+class NamespaceLocked(Unavailable):
+    """The API of the request's namespace, or of an ancestor, is locked."""
 
 
 class NoActiveNode(Unavailable):

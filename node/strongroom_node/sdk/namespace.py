@@ -25,6 +25,11 @@ class Namespace:
         """Return the ending of the namespace's tokens, accessors and lease IDs."""
         return f".{self.id}" if self.path else ""
 
+    @property
+    def token_home(self) -> str:
+        """Return the value of `TokenEntry.namespace` for the namespace's own tokens."""
+        return self.id if self.path else ""
+
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace. `advice` names what to set instead."""
         if self.path:

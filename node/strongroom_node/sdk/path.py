@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
@@ -234,3 +234,8 @@ class PathTable:
                 return path, found.groupdict()
             second = second or (path, found.groupdict())
         return second
+
+
+def allow_in_namespaces(*paths: Path) -> tuple[Path, ...]:
+    """Return paths below `sys/` with `in_namespaces` set."""
+    return tuple(replace(path, in_namespaces=True) for path in paths)

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
+
 if TYPE_CHECKING:
     from strongroom_node.sdk.mount import Mount
     from strongroom_node.sdk.path import Path
@@ -115,6 +117,8 @@ class Request(Call):
     unread: DeferredBody | None = None
     """The body that has yet to be decoded into `data`; None once `data` is complete."""
 
+    resolved_namespace: Namespace = ROOT_NAMESPACE
+    """The namespace that handles the request. Once it is set, `path` is relative to it."""
     mount: "Mount | None" = None
     declaration: "Path | None" = None
     relative: str = ""
@@ -125,6 +129,8 @@ class Request(Call):
     """The result of the policy check; None before the check."""
     granting_policies: tuple[str, ...] = ()
     """The policies that allowed the request."""
+    granting_namespaces: tuple[Namespace, ...] = ()
+    """The namespace of each granting policy; empty if all belong to the token's home."""
     page_limit: int = 0
     """The maximum number of names that policies allow in a list response; 0 for no limit."""
     audited: Any = None

@@ -43,6 +43,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Set during revocation: "tree" also revokes the children, and "spare" makes them orphans."""
     due: float = 0.0
     """The token's due time in the expiration index; 0 if it is not indexed."""
+    namespace: str = ""
+    """The ID of the token's home namespace, to which its policies and its entity belong; empty for root."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""
@@ -60,7 +62,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 @lru_cache(maxsize=1024)
-def derive_client_id(policies: tuple[str, ...]) -> str:
+def derive_client_id(policies: tuple[str, ...], namespace_id: str = "") -> str:
     """Derive the client ID of a token without an entity: as in Vault, a hash of its policies and its namespace."""
-    text = "\x7f".join(sorted(policies)) + "\x00root"
+    text = "\x7f".join(sorted(policies)) + "\x00" + (namespace_id or "root")
     return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.mount_entries import (
@@ -40,7 +40,7 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
     if request.get("type") == "token":
         raise BadRequest("token credential backend cannot be instantiated")
     mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=True)
-    await engine.core.moves.enable(mount)
+    await engine.moves.enable(mount)
     return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
 
 
@@ -51,10 +51,10 @@ async def disable_method(engine: "SystemEngine", request: Request) -> None:
         raise BadRequest("token credential backend cannot be disabled")
     mount = engine.parts.mounts.get("auth/" + path)
     if mount is not None:
-        await engine.core.moves.disable(mount)
+        await engine.moves.disable(mount)
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path("auth", read=list_methods, help="List the enabled auth methods."),
     declare_auth_tune("auth/{path+}/tune", sudo=True),
     Path(

@@ -7,7 +7,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
@@ -28,7 +28,7 @@ async def read_token_capabilities(engine: "SystemEngine", request: Request) -> R
     token = request.get("token", "")
     if not token:
         raise BadRequest(format_multierror("no token found"))
-    entry = engine.parts.tokens.lookup(token)
+    entry = engine.parts.acl_resolver.lookup_token(token) or engine.parts.descendants.lookup_token(token)
     if entry is None:
         raise BadRequest(format_multierror("invalid token"))
     return await _build_response(engine, entry, paths)
@@ -60,13 +60,17 @@ def _parse_paths(request: Request) -> list[str]:
 
 
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
-    parts = engine.parts
-    identity = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
-    acl = await parts.acl_resolver.load_acl(entry, identity)
+    descendants = engine.parts.descendants
     data: dict[str, Any] = {}
     for number, path in enumerate(paths, 1):
-        data[path] = _look_up_capabilities(parts, acl, path.removeprefix("/"))
-        if number % PATHS_PER_SLICE == 0:
+        namespace_id, relative = descendants.locate(path.removeprefix("/"))
+        with descendants.keep_open(namespace_id) as parts:
+            identity = parts.acl_resolver.find_identity_store(entry.entity_id) if entry.entity_id else None
+            acl = await parts.acl_resolver.load_acl(
+                entry, () if identity is None else identity.get_policies(entry.entity_id)
+            )
+            data[path] = _look_up_capabilities(parts, acl, relative)
+        if number % PATHS_PER_SLICE == 0 or parts is not engine.parts:  # opening a namespace takes longer
             await asyncio.sleep(0)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
@@ -84,7 +88,7 @@ _PATHS_FIELDS = {
     "path": StringList("The same; the older name.", deprecated=True, max_length=_PATHS_LENGTH_MAX),
 }
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path(
         "capabilities",
         fields={**_PATHS_FIELDS, "token": Text("Token to check.", secret=True)},
@@ -104,7 +108,7 @@ PATHS = (
         fields={
             **_PATHS_FIELDS,
             "token": Text("Not used.", secret=True),
-            "namespace": Unsupported("only the root namespace exists.", default="root"),
+            "namespace": Unsupported("send the header X-Vault-Namespace instead.", default="root"),
         },
         update=read_self_capabilities,
         where=Where.ANY,

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.core.connections import ConfiguredSystem
 from strongroom_node.expiration.index import build_system_key
 from strongroom_node.sdk.fields import AnyValue
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.responses import format_timestamp
@@ -34,7 +34,7 @@ async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSys
     }
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path(
         "connections",
         read=list_connections,

@@ -2,8 +2,9 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.components import Components
+from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive
 
@@ -12,12 +13,12 @@ if TYPE_CHECKING:
 
 
 class SystemEngine(Engine):
-    """The system backend, the only engine with access to the entire node."""
+    """The system backend, the only engine with access to its entire namespace, and in root to the entire node."""
 
-    def __init__(self, context: MountContext, parts: Components, core: "Core | None") -> None:
-        """Set up the engine. `core` is None in a worker process, which has only the parts."""
+    def __init__(self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None") -> None:
+        """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
-        self.parts = parts
+        self.parts, self.moves, self.logins = runtime.parts, runtime.moves, runtime.logins
         self._core = core
         self.scans = ScanScheduler()
         self.documents: dict[tuple[bool, tuple[str, ...]], tuple[int, bytes]] = {}
@@ -29,6 +30,8 @@ class SystemEngine(Engine):
     @property
     def core(self) -> "Core":
         """Return the node's core. Raises NotActive in a worker, so that the core process handles the request."""
+        if not self.parts.namespace.is_root:
+            raise RootNamespaceOnly
         if self._core is None:
             raise NotActive("the core process handles this path")
         return self._core

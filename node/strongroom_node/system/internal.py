@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.mount_entries import describe_mount
@@ -55,18 +55,19 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
 
 async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     """Return the mount that contains a path. CLIs call this as a preflight check before accessing a KV path."""
-    parts = engine.parts
     path: str = request.get("path")
     prefix = path if path.endswith("/") else path + "/"
     if request.auth is None:
         raise PermissionDenied
-    route = parts.router.find(prefix)
-    acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if route is None or not _is_mount_visible(acl, route.mount, prefix):
+    namespace_id, relative = engine.parts.descendants.locate(prefix)
+    with engine.parts.descendants.keep_open(namespace_id) as parts:
+        route = parts.router.find(relative)
+        acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
+    if route is None or not _is_mount_visible(acl, route.mount, relative):
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
         )
-    return Response(data={**describe_mount(route.mount), "path": route.mount.path})
+    return Response(data={**describe_mount(route.mount), "path": prefix.removesuffix(relative) + route.mount.path})
 
 
 def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:
@@ -79,13 +80,15 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
     if request.auth is None:
         raise PermissionDenied
     return Response(
-        data=engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).describe_resultant()
+        data=engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies).describe_resultant(
+            engine.parts.namespace.path
+        )
     )
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
     """Count the service tokens."""
-    view = engine.parts.barrier.view("token/accessor/")
+    view = engine.parts.scope.view("token/accessor/")
     total, after = 0, ""
     while page := view.list_page("", after, COUNT_PAGE_SIZE):
         total, after = total + len(page), page[-1]
@@ -115,7 +118,7 @@ async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     return Response(raw=EncodedResponse(200, cached[1]))
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path("internal/ui/mounts", read=list_ui_mounts, unauthenticated=True, help="List the mounts a user may see."),
     Path(
         "internal/ui/mounts/{path+}",

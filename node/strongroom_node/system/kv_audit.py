@@ -49,6 +49,7 @@ async def audit_accesses(audit: AuditBroker, caller: KVCaller, accesses: Iterabl
 
 def _build_request(caller: KVCaller, access: SecretAccess, number: int) -> Request:
     parent = caller.request
+    decision = caller.acl.check(access.operation, access.path)
     return Request(
         access.operation,
         access.path,
@@ -58,11 +59,13 @@ def _build_request(caller: KVCaller, access: SecretAccess, number: int) -> Reque
         remote_port=parent.remote_port,
         headers=parent.headers,
         namespace=parent.namespace,
+        resolved_namespace=parent.resolved_namespace,
         mount=access.mount,
         auth=parent.auth,
         identity_policies=parent.identity_policies,
         is_allowed=True,
-        granting_policies=caller.acl.check(access.operation, access.path).granting_policies,
+        granting_policies=decision.granting_policies,
+        granting_namespaces=decision.granting_namespaces,
     )
 
 

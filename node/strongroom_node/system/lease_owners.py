@@ -13,7 +13,7 @@ from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -46,7 +46,7 @@ REVOKE_BATCH_LEASES: Final = 256
 async def _scan_leases(engine: "SystemEngine", after: str, visit: Callable[[OwnedLease], bool]) -> str:
     """Call `visit` for each lease after a cursor until it returns False. Return the next cursor, or "" at the end."""
     parts = engine.parts
-    leases, deadline = parts.barrier.view("lease/id/"), parts.now() + DEADLINE_SECONDS
+    leases, deadline = parts.scope.view("lease/id/"), parts.now() + DEADLINE_SECONDS
     while True:
         async with engine.scans.run_slice(IDLE_FACTOR):
             lease_ids, mount_paths = leases.walk("", after, SLICE_LEASES), parts.mounts.all()
@@ -167,7 +167,7 @@ _AFTER: Final = Text("The `next` cursor of the previous response.", query=True, 
 _NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.")
 _OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
 
-PATHS: Final = (
+PATHS: Final = allow_in_namespaces(
     Path(
         "leases/owners",
         fields={"after": _AFTER},

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
@@ -165,7 +165,7 @@ _KINDS: Final[dict[str, Field]] = {
     "limit": Text("At most so many; none for all.", query=True),
 }
 
-PATHS: Final = (
+PATHS: Final = allow_in_namespaces(
     Path("leases", fields=_KINDS, read=list_irrevocable, sudo=True, help="List irrevocable leases."),
     Path("leases/count", fields=_KINDS, read=count_irrevocable, help="Count irrevocable leases."),
     Path("leases/lookup", fields=_LEASE, update=lookup_lease, where=Where.ANY, help="Look up a lease."),

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.fields import Text, WrittenName
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -23,7 +23,12 @@ async def list_locked_users(engine: "SystemEngine", request: Request) -> Respons
     total = sum(
         len(aliases) for accessor, aliases in by_mount.items() if not accessor_filter or accessor == accessor_filter
     )
-    namespace = {"namespace_id": "root", "namespace_path": "", "counts": total, "mount_accessors": accessors}
+    namespace = {
+        "namespace_id": engine.parts.namespace.id,
+        "namespace_path": engine.parts.namespace.path,
+        "counts": total,
+        "mount_accessors": accessors,
+    }
     return Response(data={"by_namespace": [namespace], "total": total})
 
 
@@ -32,7 +37,7 @@ async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     engine.parts.lockout.unlock(request.get("mount_accessor"), request.get("alias_identifier"))
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path(
         "locked-users",
         fields={"mount_accessor": Text("Only this mount's users.", query=True)},

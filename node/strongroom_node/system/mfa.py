@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.identity.mfa.factors import parse_payload
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import FieldInvalid, Map, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -33,10 +33,10 @@ async def validate_mfa(engine: "SystemEngine", request: Request) -> Response:
     login_id = request.get("mfa_request_id", "")
     if not login_id:
         raise BadRequest("missing request ID")
-    return await engine.core.logins.resume_after_mfa(login_id, parse_payload(request.get("mfa_payload", {})))
+    return await engine.logins.resume_after_mfa(login_id, parse_payload(request.get("mfa_payload", {})))
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path(
         "mfa/validate",
         fields={

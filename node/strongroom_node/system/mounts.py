@@ -7,7 +7,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.mount_entries import (
@@ -45,7 +45,7 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
 async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount a secrets engine."""
     mount = build_mount_entry(engine.parts, request.get("path"), request.fields, is_auth=False)
-    await engine.core.moves.enable(mount)
+    await engine.moves.enable(mount)
     return list_ineffective_setting_warnings(engine.parts, mount, request.fields)
 
 
@@ -59,7 +59,7 @@ async def disable_mount(engine: "SystemEngine", request: Request) -> None:
         # Auth methods are disabled through sys/auth, which requires sudo and protects the token store.
         raise BadRequest(f'cannot unmount "{path}"')
     if mount is not None:
-        await engine.core.moves.disable(mount, engine.parts.config.undo_window)
+        await engine.moves.disable(mount, engine.parts.config.undo_window)
 
 
 def _find_tunable_mount(parts: Components, path: str) -> Mount:
@@ -80,7 +80,7 @@ async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> R
     mount = _find_tunable_mount(engine.parts, f"{prefix}{request.get('path')}/")
     tuned = build_tuned_entry(engine.parts, mount, request.fields)
     if tuned != mount:
-        await engine.core.moves.tune(mount, tuned)
+        await engine.moves.tune(mount, tuned)
     return list_ineffective_setting_warnings(engine.parts, tuned, request.fields)
 
 
@@ -117,7 +117,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("cannot remount between auth methods and secrets engines")
     parts.mounts.check_free(target)
     migration = random_uuid()
-    await engine.core.moves.move(mount, target, migration)
+    await engine.moves.move(mount, target, migration)
     response = Response(data={"migration_id": migration})
     response.warn(
         "Mount move has been queued. Progress will be reported in Vault's server log, "
@@ -134,11 +134,11 @@ def _normalize_remount_path(path: str) -> str:
 
 async def read_remount_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the status of a mount migration."""
-    status = engine.core.moves.get_move_status(request.get("migration_id"))
+    status = engine.moves.get_move_status(request.get("migration_id"))
     return None if status is None else Response(data=status)
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path("mounts", read=list_mounts, help="List the mounted secrets engines."),
     declare_auth_tune("mounts/auth/{path+}/tune", sudo=False),
     Path(

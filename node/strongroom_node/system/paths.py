@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.components import Components
+from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.path import Path
 from strongroom_node.system import (
@@ -27,6 +27,8 @@ from strongroom_node.system import (
     monitor,
     mounts,
     move,
+    namespace_limits,
+    namespaces,
     plugins,
     policies,
     policy_tests,
@@ -57,6 +59,8 @@ if TYPE_CHECKING:
 PATHS: tuple[Path, ...] = (
     *mounts.PATHS,
     *auth.PATHS,
+    *namespaces.PATHS,
+    *namespace_limits.PATHS,
     *policies.PATHS,
     *capabilities.PATHS,
     *explain.PATHS,
@@ -100,13 +104,17 @@ PATHS: tuple[Path, ...] = (
 )
 
 
-def declare_system_type(parts: Components, core: "Core | None") -> EngineType:
-    """Declare the `sys/` engine type for one node. `core` is None in a worker."""
+TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespaces)
+
+
+def declare_system_type(runtime: NamespaceRuntime, core: "Core | None") -> EngineType:
+    """Declare the `sys/` engine type for one namespace. `core` is None in a worker, and only root's engine gets it."""
+    is_root = runtime.parts.namespace.is_root
     return EngineType(
         name="system",
         summary="Endpoints for control, policy and debugging.",
-        make=lambda context: SystemEngine(context, parts, core),
-        paths=PATHS,
+        make=lambda context: SystemEngine(context, runtime, core if is_root else None),
+        paths=PATHS if is_root else TENANT_PATHS,
         periodic=trash.erase_expired_mounts,
         built_in_mount_only=True,
     )

@@ -86,12 +86,20 @@ async def reload_plugin(engine: "SystemEngine", request: Request) -> Response:
 _TYPED = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
-    Path("plugins/catalog", read=read_catalog, help="List the plugins in the catalog."),
-    Path("plugins/catalog/{type}", fields=_TYPED, list=list_plugins, sudo=True, help="List the plugins of a kind."),
+    Path("plugins/catalog", read=read_catalog, in_namespaces=True, help="List the plugins in the catalog."),
+    Path(
+        "plugins/catalog/{type}",
+        fields=_TYPED,
+        list=list_plugins,
+        in_namespaces=True,
+        sudo=True,
+        help="List the plugins of a kind.",
+    ),
     Path(
         "plugins/catalog/{type}/{name}",
         fields={**_TYPED, "command": Text("Command to run."), "sha256": Text("Hash of the binary.")},
         read=read_plugin,
+        in_namespaces=True,
         update=reject_catalog_change,
         delete=reject_catalog_change,
         sudo=True,

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text, WrittenName
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -98,7 +98,7 @@ _NAME = {"name": Text("Name of the policy.")}
 _CASELESS = {"name": WrittenName("Name of the policy.")}
 _TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path("policies/acl", list=list_policies, help="List the policies."),
     Path(
         "policies/acl/{name+}",

@@ -73,19 +73,27 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
 
 
 def _has_roles(engine: "SystemEngine", path: str) -> bool:
-    route = engine.parts.router.find(path) if path else None
+    namespace_id, relative = engine.parts.descendants.locate(path)
+    with engine.parts.descendants.keep_open(namespace_id) as parts:
+        route = parts.router.find(relative) if relative else None
     return route is not None and route.type.role_of_login is not None
 
 
 def _normalize_quota_path(engine: "SystemEngine", path: str) -> str:
-    """Return a quota's canonical path; a mount path gets a trailing slash. Raises BadRequest if no mount matches."""
+    """Return a quota's canonical path; a mount's or namespace's gets a trailing slash. Raises BadRequest."""
     if not path:
         return ""
-    route = engine.parts.router.find(path)
-    if route is None:
-        normalized = path if path.endswith(("/", "*")) else path + "/"
-        raise BadRequest(f'invalid mount path "{normalized}"')
-    return route.mount.path if path.strip("/") + "/" == route.mount.path else route.canonicalize_path(path)
+    normalized = path if path.endswith(("/", "*")) else path + "/"
+    namespace_id, rest = engine.parts.descendants.locate(normalized)
+    if not rest:
+        return normalized
+    with engine.parts.descendants.keep_open(namespace_id) as parts:
+        relative = path.removeprefix(parts.namespace.path)
+        route = parts.router.find(relative)
+        if route is None:
+            raise BadRequest(f'invalid mount path "{normalized}"')
+        is_mount = relative.strip("/") + "/" == route.mount.path
+        return parts.namespace.path + (route.mount.path if is_mount else route.canonicalize_path(relative))
 
 
 async def delete_quota(engine: "SystemEngine", request: Request) -> None:
@@ -128,7 +136,7 @@ PATHS = (
         fields={
             "name": Text("Name of the quota."),
             "type": Text("Kind of quota: rate-limit."),
-            "path": Text("Mount or path that is limited; empty for all."),
+            "path": Text("Namespace, mount or path that is limited; empty for all."),
             "role": Text("Login role that is limited."),
             "rate": Number("Requests per interval."),
             "interval": Duration("Length of the window."),

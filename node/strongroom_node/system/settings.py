@@ -12,7 +12,7 @@ from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import FrameInvalid
@@ -167,7 +167,7 @@ async def _read_setting(
     return {field: value for field, value in response.data.items() if field in fields}
 
 
-PATHS = (
+PATHS = allow_in_namespaces(
     Path(
         "settings",
         fields={

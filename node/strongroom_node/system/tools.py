@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.sdk.path import allow_in_namespaces
 from strongroom_node.sdk.tools import tool_paths
 
-PATHS: Final = tool_paths("tools/")
+PATHS: Final = allow_in_namespaces(*tool_paths("tools/"))

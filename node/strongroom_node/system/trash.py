@@ -85,8 +85,8 @@ async def erase_mount(engine: "SystemEngine", request: Request) -> None:
     await engine.parts.mounts.trash.erase(_select_entry(engine, request))
 
 
-async def erase_expired_mounts(engine: "SystemEngine") -> float | None:
-    """Erase the mounts whose window has passed, and return the next expiry, or None."""
+async def erase_expired_mounts(engine: "SystemEngine") -> float:
+    """Erase the mounts whose window has passed, and return the next expiry."""
     return await engine.parts.mounts.trash.erase_expired(engine.parts.now())
 
 

@@ -151,7 +151,7 @@ def _get_path_index(
     compute = compute_listing_index if operation is Operation.LIST else compute_index
     try:
         index, key_count = cache.get(
-            path, parts.barrier.backend.epoch, partial(compute, route.engine, declaration, captures)
+            path, parts.scope.backend.epoch, partial(compute, route.engine, declaration, captures)
         )
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0

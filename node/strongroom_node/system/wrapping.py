@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -57,7 +57,7 @@ async def read_public_key(engine: "SystemEngine", request: Request) -> Response:
 
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the request's own.", secret=True)}
 
-PATHS: Final = (
+PATHS: Final = allow_in_namespaces(
     Path("wrapping/wrap", update=echo_data_for_wrapping, arbitrary=True, help="Wrap any JSON object."),
     Path(
         "wrapping/unwrap",

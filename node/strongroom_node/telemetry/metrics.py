@@ -28,6 +28,9 @@ from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Sum
 
 PROMETHEUS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _BY_NAME: Final = {declared.name: declared for declared in DECLARED}
+TENANT_MOUNTS: Final = "sys/namespaces/"
+"""The mount label of all mounts outside the root namespace. Tenants could otherwise create any number of series."""
+
 _MILLISECONDS: Final = 1000.0
 _OPEN_METRICS: Final = "application/openmetrics-text"
 
@@ -118,10 +121,11 @@ class Metrics:
             return
         declaration = request.declaration
         is_login = mount.is_auth and declaration is not None and declaration.unauthenticated
-        self.request(seconds, mount.path, request.operation, is_login)
+        path = TENANT_MOUNTS if request.namespace else mount.path
+        self.request(seconds, path, request.operation, is_login)
         auth = response.auth if response is not None else None
         if auth is not None and auth.client_token and mount.is_auth and not request.relative.startswith("renew"):
-            self.record_token_created(mount.type, mount.path, auth.lease_duration, auth.token_type)
+            self.record_token_created(mount.type, path, auth.lease_duration, auth.token_type)
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
         """Record a request's duration. `mount_path` is empty if no mount handled it."""
@@ -145,7 +149,7 @@ class Metrics:
             auth_method=method,
             creation_ttl=choose_ttl_bucket(ttl_seconds),
             mount_point=mount_path,
-            namespace="root",
+            namespace="other" if mount_path == TENANT_MOUNTS else "root",
             token_type=token_type,
         ).add()
 

@@ -55,7 +55,7 @@ def generate_key() -> bytes:
     return random_bytes(KEY_BYTES)
 
 
-def encrypt_token(key: bytes, entry: TokenEntry) -> str:
+def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
     """Encrypt an entry into a batch token. Raise BadRequest if the token would exceed the length limit."""
     claims = BatchClaims(
         parent=entry.parent,
@@ -72,20 +72,24 @@ def encrypt_token(key: bytes, entry: TokenEntry) -> str:
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
     body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
-    token = BATCH_PREFIX + base64.urlsafe_b64encode(header + body).rstrip(b"=").decode()
+    token = BATCH_PREFIX + base64.urlsafe_b64encode(header + body).rstrip(b"=").decode() + suffix
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise BadRequest("the batch token would be too long; it carries too much metadata or too many policies")
     return token
 
 
-def decrypt_token(key: bytes, token: str, token_key: str) -> TokenEntry | None:
+def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> TokenEntry | None:
     """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
-    `token_key` becomes the entry's key.
+    `token_key` becomes the entry's key. Outside root, `home` is the ID of the namespace whose `key` this is.
     """
     if len(token) > TOKEN_CHARACTERS_MAX or not token.startswith(BATCH_PREFIX):
         return None
     text = token[len(BATCH_PREFIX) :]
+    if home:
+        text, _, suffix = text.rpartition(".")
+        if suffix != home:
+            return None
     try:
         frame = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
@@ -99,14 +103,14 @@ def decrypt_token(key: bytes, token: str, token_key: str) -> TokenEntry | None:
     except (InvalidTag, msgspec.DecodeError):
         return None
     # Root batch tokens are never issued, so this one would have been forged with a stolen key.
-    return None if ROOT in claims.policies else _build_entry(claims, token_key)
+    return None if ROOT in claims.policies else _build_entry(claims, token_key, home)
 
 
 def _derive_cipher(key: bytes, header: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, _CONTEXT + header[1 : 1 + _SALT_BYTES], "sha256"))
 
 
-def _build_entry(claims: BatchClaims, token_key: str) -> TokenEntry:
+def _build_entry(claims: BatchClaims, token_key: str, home: str) -> TokenEntry:
     return TokenEntry(
         key=token_key,
         parent=claims.parent,
@@ -123,4 +127,5 @@ def _build_entry(claims: BatchClaims, token_key: str) -> TokenEntry:
         bound_cidrs=claims.bound_cidrs,
         no_default_policy=claims.no_default_policy,
         ttl=claims.ttl,
+        namespace=home,
     )

@@ -102,6 +102,22 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
     return parent
 
 
+def restrict_to_namespace(wish: TokenRequest, parent: TokenEntry, home: str, *, is_sudo: bool) -> TokenEntry:
+    """Return the parent as far as a token of the namespace `home` may inherit from it. Raises BadRequest.
+
+    An ancestor's token passes on neither its policy names, which mean something else here, nor its entity.
+    """
+    if wish.id:
+        raise BadRequest("token IDs can only be manually specified in the root namespace")
+    if parent.namespace == home:
+        return parent
+    if not is_sudo:
+        raise BadRequest("root or sudo privileges required to directly generate a token in a child namespace")
+    if ROOT in sanitize_policies(wish.policies, add_default=False):
+        raise BadRequest("root tokens may not be created from a parent namespace")
+    return replace(parent, policies=(DEFAULT,), entity_id="")
+
+
 def require_alias(wish: TokenRequest, role: TokenRole | None) -> str:
     """Return the requested entity alias in lowercase, or "" if none. Raise BadRequest unless the role allows it."""
     if not wish.entity_alias:

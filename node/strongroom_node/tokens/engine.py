@@ -56,6 +56,8 @@ async def _create_token(
     support = engine.support
     parent = creation.require_parent(request.auth)
     requested = creation.parse_token_request(request)
+    if home := engine.store.namespace.token_home:
+        parent = creation.restrict_to_namespace(requested, parent, home, is_sudo=support.is_sudo(request))
     alias = creation.require_alias(requested, role)
     around = creation.CreationContext(
         path=request.path,
@@ -98,7 +100,10 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
     identity = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
-    return Response(data=responses.describe_token(entry, token, identity, engine.store.now()))
+    data = responses.describe_token(entry, token, identity, engine.store.now())
+    if entry.namespace:
+        data["namespace_path"] = engine.store.namespace.path
+    return Response(data=data)
 
 
 def _lookup_by_accessor(engine: TokenEngine, request: Request) -> TokenEntry:

@@ -3,12 +3,15 @@
 A token with children is first marked as revoked, so that it is rejected and cannot create more. Its tree is then
 deleted from the leaves up, the token itself last. The mark is also recorded in the expiration index, so that a new
 active node resumes the revocation after a failover.
+
+A child named `<key>.<namespace id>` is the token's shadow in a descendant namespace (`namespaces/tokens.py`). Its
+subtree is stored there, and is revoked in the same transactions.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -17,71 +20,100 @@ from strongroom_node.expiration.lease import DECODE_ERRORS
 from strongroom_node.expiration.time_slices import CommitPipeline
 from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import build_due_name, decode_accessor, decode_entry, encode_entry
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
-from strongroom_storage.view import StorageView
 
 STEPS_MAX: Final = 64
 """Approximate number of records that one transaction touches. It blocks other requests for about a millisecond."""
 
 
+OpenTree = Callable[[str], "TokenTree | None"]
+"""Returns the token tree of a namespace by its ID, or None if the namespace is deleted or being deleted."""
+
+
+class _Revocation(NamedTuple):
+    """A token to revoke, and the index entry in `parent_tree` through which it was found, if any."""
+
+    tree: "TokenTree"
+    key: str
+    link: str = ""
+    parent_tree: "TokenTree | None" = None
+
+
 class TokenTree:
     """The tree of parent and child tokens, and its revocation."""
 
-    def __init__(self, view: StorageView, index: LeaseIndex, cubbyholes: StorageView, now: Callable[[], float]) -> None:
-        self._view = view
+    def __init__(self, scope: Scope, index: LeaseIndex, now: Callable[[], float], open_tree: OpenTree) -> None:
+        self._view = scope.view("token/")
+        self._open_tree = open_tree
         self._index = index
-        self._cubbyholes = cubbyholes
+        self._cubbyholes = scope.view("cubbyhole/")
         self._now = now
 
     async def revoke(self, keys: Iterable[str]) -> None:
         """Delete tokens and all their descendants. Return once all deletions are committed."""
-        roots = dict.fromkeys(keys)
-        stack = [(key, "") for key in reversed(roots)]
+        stack = [_Revocation(self, key) for key in reversed(dict.fromkeys(keys))]
         commits = CommitPipeline(self._index.turns)
         while stack:
             await commits.wait_for_slot()
             with self._view.transaction() as tx:
                 steps = STEPS_MAX
                 while stack and steps > 0:
-                    steps -= self._revoke_next(tx, stack, roots, steps)
+                    tree = stack[-1].tree
+                    steps -= tree._revoke_next(tx if tree is self else tx.at(tree._view), stack, steps)  # noqa: SLF001
             commits.add(tx)
         await commits.finish()
         self._index.notify_due()
 
-    def _revoke_next(self, tx: Transaction, stack: list[tuple[str, str]], roots: dict[str, None], steps: int) -> int:
-        """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost.
-
-        The stack holds salted IDs, each with the parent under which it was listed.
-        """
-        key, parent = stack[-1]
+    def _revoke_next(self, tx: Transaction, stack: list[_Revocation], steps: int) -> int:
+        """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost."""
+        _, key, link, parent_tree = stack[-1]
         children = tx.list_page(f"parent/{key}", limit=steps)
         if children:
-            cost = self._mark_revoked(tx, key, "tree", is_root=key in roots)
-            stack.extend((child, key) for child in children)
+            cost = self._mark_revoked(tx, key, "tree", is_root=parent_tree is None)
+            for child in children:
+                child_key, _, namespace_id = child.partition(".")
+                tree = self._open_tree(namespace_id) if namespace_id else self
+                if tree is None:
+                    tx.delete(f"parent/{key}/{child}")
+                    cost += 1
+                else:
+                    stack.append(_Revocation(tree, child_key, f"parent/{key}/{child}", self))
             return cost + 1
         cost, is_gone = self._delete_token(tx, key, steps)
         if is_gone:
             stack.pop()
-            if parent:
-                tx.delete(f"parent/{parent}/{key}")
+            if parent_tree is not None:
+                tx.at(parent_tree._view).delete(link)  # noqa: SLF001
         return cost
 
     async def revoke_orphan(self, key: str) -> None:
-        """Delete one token and turn its children into orphans."""
+        """Delete one token and turn its children into orphans, in all namespaces."""
         is_gone = False
         while not is_gone:
             with self._view.transaction() as tx:
                 children = tx.list_page(f"parent/{key}", limit=STEPS_MAX)
-                if len(children) == STEPS_MAX:
-                    self._mark_revoked(tx, key, "spare", is_root=True)
+                shadows = [child for child in children if "." in child]
                 for child in children:
-                    self._orphan_child(tx, key, child)
-                if len(children) < STEPS_MAX:
+                    if child not in shadows:
+                        self._orphan_child(tx, key, child)
+                if shadows or len(children) == STEPS_MAX:
+                    self._mark_revoked(tx, key, "spare", is_root=True)
+                else:
                     _, is_gone = self._delete_token(tx, key, STEPS_MAX)
                     if not is_gone:
                         self._mark_revoked(tx, key, "spare", is_root=True)
             await tx.commit()
+            for shadow in shadows:
+                await self._revoke_orphan_shadow(key, shadow)
         self._index.notify_due()
+
+    async def _revoke_orphan_shadow(self, key: str, name: str) -> None:
+        if (tree := self._open_tree(name.partition(".")[2])) is not None:
+            await tree.revoke_orphan(key)
+        with self._view.transaction() as tx:
+            tx.delete(f"parent/{key}/{name}")
+        await tx.commit()
 
     def remove(self, tx: Transaction, key: str) -> None:
         """Delete a token that has no children and few leases, in a single transaction."""
@@ -175,7 +207,8 @@ class TokenTree:
         return packed is not None and tx.get("id/" + decode_accessor(packed).key) is None
 
     def _is_parent_link_dangling(self, tx: Transaction, name: str) -> bool:
-        return tx.get("id/" + name.rpartition("/")[2]) is None
+        parent, _, child = name.rpartition("/")
+        return tx.get("id/" + (parent if "." in child else child)) is None  # a shadow's record is not stored here
 
     async def _remove_cubbyhole(self, key: str) -> int:
         removed, is_gone = 0, False

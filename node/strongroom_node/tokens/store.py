@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import batch, ids
 from strongroom_node.tokens.record import (
@@ -26,9 +27,9 @@ from strongroom_node.tokens.record import (
     exists,
     is_alive,
 )
-from strongroom_node.tokens.revocation import TokenTree
+from strongroom_node.tokens.revocation import OpenTree, TokenTree
 from strongroom_node.tokens.ttl import GrantedTTL
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -40,17 +41,26 @@ ENDED_MAX: Final = 256
 
 
 class TokenStore:
-    """All tokens of the cluster. Reads are synchronous; `now` returns Unix seconds.
+    """All tokens of a namespace. Reads are synchronous; `now` returns Unix seconds.
 
     Only the salt is cached outside the store's validated cache. It changes only when a snapshot is restored.
     """
 
-    def __init__(self, barrier: Barrier, index: LeaseIndex, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        scope: Scope,
+        index: LeaseIndex,
+        now: Callable[[], float],
+        namespace: Namespace = ROOT_NAMESPACE,
+        open_tree: OpenTree = lambda _namespace_id: None,
+    ) -> None:
         self.now = now
+        self.namespace = namespace
+        self._suffix, self._home = namespace.suffix, namespace.token_home
         self._index = index
-        self._view = barrier.view("token/")
+        self._view = scope.view("token/")
         self._entries = self._view.within("id/")
-        self._tree = TokenTree(self._view, index, barrier.view("cubbyhole/"), now)
+        self._tree = TokenTree(scope, index, now, open_tree)
         self._salt = b""
 
     @property
@@ -60,10 +70,13 @@ class TokenStore:
 
     def derive_key(self, purpose: bytes) -> bytes:
         """Derive a 64-byte key that all nodes share until the next root key rotation. Raises Unavailable."""
-        key = self._view.get_checked("batch-key", bytes)
+        key = self._get_batch_key()
         if key is None:
             raise Unavailable("the token store is not ready")
         return hmac.digest(key, purpose, "sha512")
+
+    def _get_batch_key(self) -> bytes | None:
+        return self._view.get_checked("batch-key", bytes)
 
     async def ensure_keys(self) -> None:
         """Generate the salt and the batch key if they do not exist. Call this on the active node after each unseal."""
@@ -138,15 +151,22 @@ class TokenStore:
         return ids.hash_accessor(self._salt, accessor) if accessor and (self._salt or self._reload_salt()) else ""
 
     def _lookup_batch(self, token: str) -> TokenEntry | None:
-        key = self._view.get_checked("batch-key", bytes)
+        key = self._get_batch_key()
         if key is None or not (self._salt or self._reload_salt()) or len(token) > ids.TOKEN_CHARACTERS_MAX:
             return None
-        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._home)
         if entry is None or not is_alive(entry, self.now()):
             return None
-        if entry.parent and self.lookup_key(entry.parent) is None:
+        if entry.parent and self._lookup_parent(entry.parent) is None:
             return None
         return entry
+
+    def _lookup_parent(self, key: str) -> TokenEntry | None:
+        return self.lookup_key(key)
+
+    def _claim_owner(self, tx: Transaction, key: str) -> TokenEntry | None:
+        """Return the token that is about to own a child token or a lease, as a transaction at `token/` sees it."""
+        return tx.get_checked("id/" + key, decode_entry)
 
     def _reload_salt(self) -> bool:
         """Reload the salt. Return True if it has changed, as on first use or after a snapshot restore."""
@@ -180,8 +200,8 @@ class TokenStore:
         if not self._salt:
             raise Unavailable("the token store is not ready")
         is_given = bool(token)
-        token = token or ids.generate_service_token()
-        key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor()
+        token = token or ids.generate_service_token() + self._suffix
+        key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor() + self._suffix
         if is_given and token_tx.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
         expire_time = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)
@@ -191,7 +211,8 @@ class TokenStore:
             accessor=accessor,
             expire_time=expire_time,
             ttl=draft.ttl or draft.creation_ttl,
-            lease_id=f"{draft.path}/{key}" if leased else "",
+            lease_id=f"{draft.path}/{key}{self._suffix}" if leased else "",
+            namespace=self._home,
             due=expire_time,
         )
         if entry.parent:
@@ -217,19 +238,19 @@ class TokenStore:
         return token
 
     def _create_batch(self, draft: TokenEntry) -> tuple[str, TokenEntry]:
-        key = self._view.get_checked("batch-key", bytes)
+        key = self._get_batch_key()
         if key is None or not (self._salt or self._reload_salt()):
             raise Unavailable("the token store is not ready")
-        if draft.parent and self.lookup_key(draft.parent) is None:
+        if draft.parent and self._lookup_parent(draft.parent) is None:
             raise BadRequest("parent token lookup failed: no parent found")
-        token = batch.encrypt_token(key, draft)
-        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token))
+        token = batch.encrypt_token(key, draft, self._suffix)
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._home)
         if entry is None:
             raise Unavailable("the batch key changed concurrently")
         return token, entry
 
     def _require_parent(self, tx: Transaction, parent: str) -> None:
-        entry = tx.get_checked("id/" + parent, decode_entry)
+        entry = self._claim_owner(tx, parent)
         if entry is None or not is_alive(entry, self.now()):
             raise BadRequest("parent token lookup failed: no parent found")
 
@@ -268,8 +289,8 @@ class TokenStore:
 
     def require_existing(self, tx: Transaction, key: str) -> None:
         """Raise PermissionDenied unless the token is valid in the caller's transaction. Accept one in its last use."""
-        packed = tx.at(self._view).get("id/" + key)
-        if packed is None or not exists(decode_entry(packed), self.now()):
+        entry = self._claim_owner(tx.at(self._view), key)
+        if entry is None or not exists(entry, self.now()):
             raise PermissionDenied
 
     def is_usable(self, tx: Transaction, key: str) -> bool:

@@ -11,13 +11,15 @@ from typing import Any, Final, NoReturn
 
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.auth import registry as auth_registry
-from strongroom_node.core.components import Components, build_components
+from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.host import HostServices
 from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Operation, Request
@@ -42,9 +44,11 @@ async def _reject_as_standby(*_arguments: object) -> NoReturn:
 async def _boot(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
     host, config = HostServices(), CoreConfig()
     audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_rules).broker
-    parts = build_components(
+    services = NodeServices(
         barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_as_standby
     )
+    namespaces = NamespaceTree(services)
+    parts = namespaces.root.parts
     step = "a policy"
     try:
         for name in parts.policies.list_names():
@@ -59,8 +63,8 @@ async def _boot(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, 
     except Exception as error:  # engines may raise anything, and their messages may hold names
         raise VerificationFailed(FailureReason.BOOT_FAILED, f"{step} cannot be read: {type(error).__name__}") from error
     finally:
-        await parts.router.close()
-        parts.close()
+        await namespaces.close()
+        services.close()
 
 
 async def _sample_mount(parts: Components, mount: Mount) -> int:

@@ -3,7 +3,7 @@
 import socket
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from msgspec import msgpack
@@ -14,11 +14,10 @@ from strongroom_cluster.mirror import MirrorStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordLost
-from strongroom_node.core.components import Components, build_components
+from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
-from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.ha.gateway import ForwardFunction, Gateway, RequestRunner
 from strongroom_node.ha.index_header import RequiredIndex
@@ -33,13 +32,14 @@ from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.upload import UPLOAD_PATHS as SNAPSHOTS
 from strongroom_node.http.upload import IncomingUpload
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import RedirectToActive
-from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_node.system.paths import declare_system_type
+from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
@@ -56,9 +56,12 @@ AUDIT_TIMEOUT_SECONDS: Final = 30.0
 class WorkerGateway(Gateway):
     """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
-    def __init__(self, log: GatewayLog, run: RequestRunner, parts: Components, forward: ForwardFunction) -> None:
-        super().__init__(log, run, parts.router.select_node, forward, str, parts.settings.cluster_id)
-        self._router = parts.router
+    def __init__(
+        self, log: GatewayLog, run: RequestRunner, namespaces: NamespaceTree, forward: ForwardFunction
+    ) -> None:
+        super().__init__(log, run, namespaces.boundary.select_node, forward, str, namespaces.node.settings.cluster_id)
+        self._router = namespaces.root.parts.router
+        self._find_route = namespaces.boundary.find_route
 
     def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
         """Return True: forwarding to the core process is always allowed."""
@@ -66,7 +69,7 @@ class WorkerGateway(Gateway):
 
     def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
         """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
-        route = self._router.find(request.path)
+        route = (None if request.namespace else self._router.find(request.path)) or self._find_route(request)[0]
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._where(request) is not Where.ANY
         return super()._should_forward(request, required_index)
@@ -102,6 +105,7 @@ class WorkerPipeline(NamedTuple):
     traffic: RequestDispatcher
     gateway: Gateway
     look: Callable[[], None]
+    namespaces: NamespaceTree
 
 
 def build_pipeline(
@@ -122,13 +126,17 @@ def build_pipeline(
 
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
-    parts = build_components(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active)
-    parts.plugins.register(_route_to_core(declare_system_type(parts, None)))
-    pipeline = Pipeline(parts, LoginProcessor(parts), _raise_not_active)
-    gateway = WorkerGateway(mirror.log, pipeline.handle, parts, forward)
-    mirror.log.on_replaced.append(parts.router.close_engines)
+    namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
+    namespaces.register(_declare_worker_system_type)
+    parts, pipeline = namespaces.root.parts, namespaces.root.pipeline
+    gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, forward)
+    mirror.log.on_replaced.append(namespaces.close_engines)
     return WorkerPipeline(
-        parts, RequestDispatcher(parts, mirror.log, pipeline.handle, gateway), gateway, mirror.log.poll_changes
+        parts,
+        RequestDispatcher(parts, mirror.log, pipeline.handle, gateway),
+        gateway,
+        mirror.log.poll_changes,
+        namespaces,
     )
 
 
@@ -136,10 +144,15 @@ async def _raise_not_active() -> None:
     raise NotActive("the core process handles this path")
 
 
-def _route_to_core(kind: EngineType) -> EngineType:
+def _declare_worker_system_type(runtime: NamespaceRuntime) -> EngineType:
+    return replace(declare_system_type(runtime, None), paths=_route_to_core(is_root=runtime.parts.namespace.is_root))
+
+
+@cache
+def _route_to_core(*, is_root: bool) -> tuple[Path, ...]:
     """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
-    paths = (path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in kind.paths)
-    return replace(kind, paths=tuple(paths))
+    paths = PATHS if is_root else TENANT_PATHS
+    return tuple(path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in paths)
 
 
 class WorkerResponder(Responder):

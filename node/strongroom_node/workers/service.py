@@ -121,7 +121,7 @@ class WorkerService:
         seconds, idle_seconds = await self._leaves
         await asyncio.gather(*(listener.drain(seconds, idle_seconds) for listener in self._listeners))
         if self._inner is not None:
-            await self._inner.parts.router.close()
+            await self._inner.namespaces.close()
         await self._send_report()
 
     def _lock_memory(self, store: Path) -> None:

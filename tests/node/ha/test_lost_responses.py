@@ -48,7 +48,7 @@ class Standby:
         self._node, self.first = node, first
         self._log = node.store.log
         self.traceable_term = self._log.active_term
-        router = node.core.parts.router
+        router = node.core.namespaces.boundary
         self.gateway = Gateway(
             self, node.core.pipeline.handle, router.select_node, self._forward, str, str, node.store.traces, router.is_replayable
         )  # fmt: skip

@@ -82,7 +82,9 @@ def test_the_count_begins_anew_when_there_was_no_failure_for_a_while():
 
 def test_the_mount_sets_its_rule(clock):
     tuned = mount(lockout_threshold="3", lockout_duration="2s", lockout_counter_reset_duration="30s")
-    lockout = UserLockout(clock, {"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
+    lockout = UserLockout(
+        clock, module.LockoutTables({"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
+    )
     assert lockout.get_rule(mount()) == LockoutRule(threshold=9, duration=3600)
     assert lockout.get_rule(tuned) == LockoutRule(3, 2, 30)
     for _ in range(3):
@@ -146,13 +148,13 @@ def test_a_flood_of_names_is_bounded_and_frees_nobody(clock, monkeypatch):
         lockout.record_failure(mount(), "ann")
     for number in range(500):
         lockout.record_failure(mount(), f"made-up-{number}")
-    assert len(lockout._failures) == 50
+    assert lockout._failures.size == 50
     with pytest.raises(PermissionDenied):
         lockout.check(mount(), "ann")
     once = mount(lockout_threshold=1, lockout_duration=1)
     for number in range(500):
         lockout.record_failure(once, f"locked-{number}")
         clock.advance(0.1)
-    assert len(lockout._locked) <= 50
+    assert lockout._locked.size <= 50
     with pytest.raises(PermissionDenied):
         lockout.check(mount(), "ann")

@@ -1,5 +1,6 @@
 """Delete expired secret IDs, using the time-ordered index, and the secret IDs of deleted roles."""
 
+import math
 from typing import Final
 
 from strongroom_node.auth.approle.engine import DELETED_ROLES, AppRoleEngine
@@ -14,10 +15,11 @@ PAGES_MAX: Final = 64
 """Maximum number of transactions per tidy request. The sweep, which runs every minute, deletes the rest."""
 
 
-async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> None:
-    """Delete all expired secret IDs and those of deleted roles."""
+async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:
+    """Delete all expired secret IDs and those of deleted roles. Return the next expiry."""
     while await _sweep_page(engine):
         pass
+    return min((parse_due_key(first)[0] for first in engine.view.walk(DUE, limit=1)), default=math.inf)
 
 
 async def _sweep_page(engine: AppRoleEngine) -> bool:

@@ -1,5 +1,6 @@
 """Two lists with expiring entries: the identity access list of instances, and the role tag deny list."""
 
+import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final
@@ -14,7 +15,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sdk.timestamps import MICROSECONDS, format_micros, micros
 from strongroom_storage.transaction import Transaction
 
 Update = Callable[[AWSAuthEngine, str], Awaitable[None]]
@@ -78,12 +79,19 @@ def remove_entry(tx: Transaction, kind: str, name: str) -> None:
         tx.delete(_build_expiry_key(kind, before.expires, name))
 
 
-async def run_periodic_tidy(engine: AWSAuthEngine) -> None:
-    """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled."""
+async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
+    """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled.
+
+    Return when the next entry can be deleted.
+    """
+    due = math.inf
     for kind in (INSTANCES, TAGS):
         settings = _get_tidy_settings(engine, kind)
         if not settings.disable_periodic_tidy:
             await _remove_expired(engine, kind, settings.safety_buffer)
+            for first in engine.view.walk(f"due/{kind}/", limit=1):
+                due = min(due, int(first[:16], 16) / MICROSECONDS + settings.safety_buffer)
+    return due
 
 
 async def _remove_expired(engine: AWSAuthEngine, kind: str, buffer_seconds: float) -> None:

@@ -1,5 +1,6 @@
 """CRLs (RFC 5280, section 5), either uploaded or fetched from a URL and refreshed."""
 
+import math
 from typing import Any, Final
 
 import structlog
@@ -50,8 +51,11 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     return build_empty_response(_UNVERIFIED) if crl.url and crl.is_unverified else None
 
 
-async def refresh_crls(engine: CertEngine) -> None:
-    """Fetch the CRLs that are due. If a fetch fails, keep the stored CRL and retry in a minute."""
+async def refresh_crls(engine: CertEngine) -> float:
+    """Fetch the CRLs that are due. If a fetch fails, keep the stored CRL and retry in a minute.
+
+    Return when the next one is due.
+    """
     now = engine.system.now()
     for name, before in engine.load_crls().items():
         if not before.url or now < engine.lists_due.get(name, 0.0):
@@ -68,6 +72,9 @@ async def refresh_crls(engine: CertEngine) -> None:
                     CRLS.put(tx, name, before, crl)
             await tx.commit()
         engine.lists_due[name] = min(max(crl.next_update, now), now + REFRESH_SECONDS_MAX)
+    return min(
+        (engine.lists_due.get(name, now) for name, crl in engine.load_crls().items() if crl.url), default=math.inf
+    )
 
 
 def _require_newer(crl: StoredCRL, before: StoredCRL) -> None:

@@ -188,9 +188,9 @@ def _derive_pkce_verifier(issuer: TokenIssuer, begun: OAuthState) -> str:
     return state.derive_secret(issuer.config.state_key, "verifier", begun.id)
 
 
-async def run_periodic_cleanup(engine: JWTEngine) -> None:
+async def run_periodic_cleanup(engine: JWTEngine) -> float:
     """Delete the records of logins whose state has expired and can no longer be replayed."""
-    await state.delete_expired_states(engine.view, engine.system.now())
+    return await state.delete_expired_states(engine.view, engine.system.now())
 
 
 _STATE_FIELDS: Final[dict[str, Field]] = {

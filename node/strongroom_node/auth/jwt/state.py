@@ -6,6 +6,7 @@ marks it as completed.
 """
 
 import hmac
+import math
 from hashlib import blake2b
 from typing import Final
 
@@ -86,10 +87,14 @@ def mark_completed(tx: Transaction, state: OAuthState) -> bool:
     return True
 
 
-async def delete_expired_states(view: StorageView, now: float) -> None:
-    """Delete the records of logins whose state has expired. An expired state is rejected without them."""
+async def delete_expired_states(view: StorageView, now: float) -> float:
+    """Delete the records of logins whose state has expired. An expired state is rejected without them.
+
+    Return the next expiry.
+    """
     while places := [place for place in view.walk(STATES, limit=PAGE_SIZE) if int(place.partition("/")[0], 16) <= now]:
         with view.transaction() as tx:
             for place in places:
                 tx.delete(STATES + place)
         await tx.commit()
+    return min((int(first.partition("/")[0], 16) for first in view.walk(STATES, limit=1)), default=math.inf)

@@ -75,12 +75,12 @@ class DatabaseBackend:
         self.gateway = Gateway(
             store.log,
             core.pipeline.handle,
-            parts.router.select_node,
+            core.namespaces.boundary.select_node,
             store.forward,
             self.get_active_address,
             parts.settings.cluster_id,
             store.traces,
-            parts.router.is_replayable,
+            core.namespaces.boundary.is_replayable,
         )
         self.snapshots = SnapshotStreamer(store, partial(status.build_snapshot_origin, parts, core.keeper), core.now)
         folders = AllowedDirectories(store.folder, config.snapshot_dirs)

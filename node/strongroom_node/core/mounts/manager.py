@@ -51,7 +51,7 @@ class MountManager:
             entry = TrashedMount(mount=untainted, disabled=now, expires=now + undo_seconds)
             await parts.mounts.move_to_trash(tainted, entry)
         else:
-            await erase_mount_data(parts.barrier.view(mount.storage_prefix))
+            await erase_mount_data(parts.scope.view(mount.storage_prefix))
             await parts.mounts.remove(tainted)
         parts.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)

@@ -1,5 +1,8 @@
 """The mountable types: built-in ones, and those of installed packages."""
 
+from collections.abc import Mapping
+from importlib.metadata import EntryPoint
+
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
@@ -7,10 +10,19 @@ from strongroom_node.sdk.engine import Engine, EngineType, MountContext
 from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.mount import Mount
-from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.scope import Scope
 
 _STORAGE = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
 """Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
+
+
+def find_installed_plugins() -> dict[tuple[str, bool], EntryPoint]:
+    """Return the entry points of installed packages, by name and by whether they are auth methods. Takes 7 ms."""
+    return {
+        (name, is_auth): point
+        for group, is_auth in ((ENGINES, False), (AUTH_METHODS, True))
+        for name, point in find_plugins(group).items()
+    }
 
 
 class PluginCatalog:
@@ -19,19 +31,21 @@ class PluginCatalog:
     `register` adds types that the server constructs itself, because they need more access than the SDK offers.
     """
 
-    def __init__(self, barrier: Barrier, services: EngineServices) -> None:
-        self._barrier = barrier
+    def __init__(
+        self, scope: Scope, services: EngineServices, installed: Mapping[tuple[str, bool], EntryPoint]
+    ) -> None:
+        self._scope = scope
         self._services = services
         self._provided: dict[tuple[str, bool], EngineType] = {}
-        self._outside = {
-            (name, is_auth): point
-            for group, is_auth in ((ENGINES, False), (AUTH_METHODS, True))
-            for name, point in find_plugins(group).items()
-        }
+        self._outside = installed
 
     def register(self, kind: EngineType) -> None:
         """Register a type that the server constructs."""
         self._provided[kind.name, kind.is_auth] = kind
+
+    def clear(self) -> None:
+        """Unregister all types. They refer back to their namespace, which is then freed without a collection."""
+        self._provided.clear()
 
     def find_type(self, name: str, *, is_auth: bool) -> EngineType:
         """Return the type with this name. Raises BadRequest with Vault's message."""
@@ -62,7 +76,7 @@ class PluginCatalog:
     def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""
         kind = self.find_type(mount.type, is_auth=mount.is_auth)
-        view = self._barrier.view(_STORAGE.get(mount.type, mount.storage_prefix))
+        view = self._scope.view(_STORAGE.get(mount.type, mount.storage_prefix))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
         return kind, kind.make(context)
 

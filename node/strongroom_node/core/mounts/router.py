@@ -10,13 +10,15 @@ from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.naming import NamedPath, index_named_paths
 from strongroom_node.sdk.path import Path, PathTable, Where
-from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.running import BackgroundTasks
 from strongroom_node.sdk.spelling import Spelling
 from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.errors import StorageError
 
 EngineFactory = Callable[[Mount], tuple[EngineType, Engine]]
+PathTables = dict[int, tuple[PathTable, Mapping[int, NamedPath]]]
+"""Compiled path declarations, by the `id` of their tuple. All namespaces share them."""
 
 _WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
 
@@ -56,6 +58,26 @@ class Route:
         named = self.names.get(id(path))
         return None if named is None or self.engine.tells_case else named.spelling.below(self.mount.path)
 
+    def select_node(self, full_path: str, operation: Operation) -> Where:
+        """Return which node should handle a request, based on this node's state."""
+        match = self.match(full_path[len(self.mount.path) :], operation)
+        if match is None:
+            return Where.USUAL
+        path, names = match
+        if path.writes is None:
+            return path.where
+        named = self.names.get(id(path))
+        try:
+            will_write = path.writes(self.engine, names if named is None else named.read(names))
+        except StorageError:
+            return path.where  # the handler will hit the same error, after authorization
+        return Where.USUAL if will_write else path.where
+
+    def is_replayable(self, full_path: str, operation: Operation) -> bool:
+        """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
+        match = self.match(full_path[len(self.mount.path) :], operation)
+        return match is not None and match[0].again is not None
+
     def get_secret_type(self, kind: str) -> SecretType | None:
         """Return the declared secret type with this name, or None."""
         return next((secret for secret in self.type.secrets if secret.name == kind), None)
@@ -68,16 +90,16 @@ class Router:
     recreated, which is safe because engines keep no essential state in memory.
     """
 
-    def __init__(self, mounts: MountTable, make: EngineFactory) -> None:
-        """Create the router. Routes are built on first use."""
+    def __init__(self, mounts: MountTable, make: EngineFactory, tables: PathTables, closing: BackgroundTasks) -> None:
+        """Create the router. Routes are built on first use, and `closing` owns the tasks that close engines."""
         self._mounts = mounts
         self._make = make
         self._known: dict[str, Mount] | None = None
         self._longest = 0
         """The length of the longest mount path, which bounds the prefix search."""
         self._routes: dict[str, Route] = {}
-        self._tables: dict[int, tuple[PathTable, Mapping[int, NamedPath]]] = {}
-        self._closing = BackgroundTasks()
+        self._tables = tables
+        self._closing = closing
         self._is_closed = False
 
     def find(self, path: str) -> Route | None:
@@ -102,28 +124,6 @@ class Router:
         route = self.find(path)
         matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.HELP)
         return None if route is None or matched is None else route.find_spelling(matched[0])
-
-    def select_node(self, request: Request) -> Where:
-        """Return which node should handle a request, based on this node's state."""
-        route = self.find(request.path)
-        match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
-        if route is None or match is None:
-            return Where.USUAL
-        path, names = match
-        if path.writes is None:
-            return path.where
-        named = route.names.get(id(path))
-        try:
-            will_write = path.writes(route.engine, names if named is None else named.read(names))
-        except StorageError:
-            return path.where  # the handler will hit the same error, after authorization
-        return Where.USUAL if will_write else path.where
-
-    def is_replayable(self, request: Request) -> bool:
-        """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
-        route = self.find(request.path)
-        match = None if route is None else route.match(request.path[len(route.mount.path) :], request.operation)
-        return match is not None and match[0].again is not None
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""
@@ -161,9 +161,13 @@ class Router:
 
     async def close(self) -> None:
         """Close every engine and create none until `reopen`. In the meantime, routing raises Sealed."""
+        self.start_closing()
+        await self._closing.join()
+
+    def start_closing(self) -> None:
+        """Close like `close`, without waiting for the engines."""
         self._is_closed = True
         self.close_engines()
-        await self._closing.join()
 
     def reopen(self) -> None:
         """Allow engines to be created again."""

@@ -8,10 +8,10 @@ from strongroom_node.core.mounts.trash import MountTrash, TrashedMount
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.tokens.ttl import TTLLimits
-from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
-from strongroom_storage.view import Known
+from strongroom_storage.view import Known, StorageView
 
 PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
@@ -50,12 +50,16 @@ class MountTable:
     `limits_usual` are the server's default lease limits, which a mount may override.
     """
 
-    def __init__(self, barrier: Barrier, limits_usual: TTLLimits) -> None:
-        """Create the table without reading anything, because the barrier may be sealed."""
-        self._barrier = barrier
-        self._view = barrier.view("core/")
+    def __init__(self, scope: Scope, limits_usual: TTLLimits, child_names: StorageView | None = None) -> None:
+        """Create the table without reading anything, because the barrier may be sealed.
+
+        `child_names` has a key for each child namespace. No mount's path may start with such a name.
+        """
+        self._child_names = child_names
+        self._scope = scope
+        self._view = scope.view("core/")
         self.limits_usual = limits_usual
-        self.trash = MountTrash(barrier.view)
+        self.trash = MountTrash(scope.view)
         self._generation = -1
         self._mounts: dict[str, Mount] = {}
         self._known: dict[str, dict[str, Known[Mount]]] = {prefix: {} for prefix in _FOLDERS}
@@ -63,11 +67,11 @@ class MountTable:
     @property
     def generation(self) -> int:
         """Return a counter that changes whenever any mount changes."""
-        return self._barrier.generation("mounts")
+        return self._scope.generation("mounts")
 
     def all(self) -> dict[str, Mount]:
         """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
-        generation = self._barrier.generation("mounts")
+        generation = self._scope.generation("mounts")
         if generation != self._generation:
             self._known = {
                 prefix: self._view.table(prefix, _decode_mount, cached) for prefix, cached in self._known.items()
@@ -104,7 +108,7 @@ class MountTable:
     async def add(self, mount: Mount) -> None:
         """Add a mount to the table. Raises BadRequest if its path is in use."""
         with self._view.transaction() as tx:
-            self._put(tx, mount)
+            self.put_in(tx, mount)
         await tx.commit()
 
     async def replace(self, before: Mount, after: Mount) -> None:
@@ -115,21 +119,29 @@ class MountTable:
         """
         with self._view.transaction() as tx:
             self._require_unchanged(tx, before)
-            self._put(tx, after)
+            self.put_in(tx, after)
         await tx.commit()
 
     def _require_unchanged(self, tx: Transaction, mount: Mount) -> None:
         if tx.get_checked(_build_storage_key(mount), _decode_mount) != mount:
             raise BadRequest(f'the mount "{mount.path}" was modified concurrently; check it and retry')
 
-    def _put(self, tx: Transaction, mount: Mount) -> None:
-        """Write an entry, checking its path against both applied and in-flight mounts."""
+    def put_in(self, tx: Transaction, mount: Mount) -> None:
+        """Write an entry in the caller's transaction. Raises BadRequest if a mount or a namespace has its path."""
+        self.require_free_in(tx, mount.path, mount.uuid)
+        name = mount.path.partition("/")[0]
+        if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
+            raise BadRequest(f"path is already in use by the namespace {name}/")
+        tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
+
+    def require_free_in(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
+        """Raise BadRequest if an applied or in-flight mount other than `own_uuid` is at, above or below `path`."""
+        tx = tx.at(self._view)
         others: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
         for prefix in _FOLDERS:
             others |= {uuid: tx.get_checked(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
-        others.pop(mount.uuid, None)
-        _require_free_path(mount.path, (other.path for other in others.values() if other is not None))
-        tx.put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
+        others.pop(own_uuid, None)
+        _require_free_path(path, (other.path for other in others.values() if other is not None))
 
     async def remove(self, mount: Mount) -> None:
         """Delete the entry of a mount whose storage and leases have already been removed."""
@@ -149,12 +161,15 @@ class MountTable:
         """Replace an entry in the trash by `mount`. Raises BadRequest if its path is in use or the entry is gone."""
         with self._view.transaction() as tx:
             self.trash.take(tx, entry)
-            self._put(tx, mount)
+            self.put_in(tx, mount)
         await tx.commit()
 
     def check_free(self, path: str) -> None:
-        """Raise BadRequest if a mount exists at, above or below `path`."""
+        """Raise BadRequest if a mount exists at, above or below `path`, or if it leads into a namespace."""
         _require_free_path(path, self.all())
+        name = path.partition("/")[0]
+        if self._child_names is not None and name.isascii() and self._child_names.index_of(name):
+            raise BadRequest(f"path is in the namespace {name}/; a mount cannot move to another namespace")
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:

@@ -3,6 +3,7 @@
 An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
 """
 
+import math
 from collections.abc import Callable
 
 import msgspec
@@ -67,12 +68,12 @@ class MountTrash:
         await tx.commit()
         _log.info("disabled mount erased", path=entry.mount.path, type=entry.mount.type)
 
-    async def erase_expired(self, now: float) -> float | None:
-        """Erase the expired entries, and return the next expiry, or None."""
+    async def erase_expired(self, now: float) -> float:
+        """Erase the expired entries, and return the next expiry; infinity if there is none."""
         for entry in self.list_entries():
             if entry.expires <= now:
                 await self.erase(entry)
-        return min((entry.expires for entry in self.list_entries()), default=None)
+        return min((entry.expires for entry in self.list_entries()), default=math.inf)
 
 
 async def erase_mount_data(view: StorageView) -> None:

@@ -187,6 +187,11 @@ class Database:
 
     # --- closing
 
+    @property
+    def has_session(self) -> bool:
+        """Return whether a session is open."""
+        return self._session is not None
+
     async def close_if_idle(self) -> None:
         """Close the session if it has been idle for `IDLE_TIMEOUT_SECONDS`."""
         if (

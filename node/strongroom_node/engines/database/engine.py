@@ -1,5 +1,6 @@
 """A database mount and its open connections."""
 
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -153,10 +154,12 @@ class DatabaseEngine(Engine):
         for name in list(self._databases):
             self.evict_connection(name)
 
-    async def close_idle_sessions(self) -> None:
-        """Close idle sessions."""
+    async def close_idle_sessions(self) -> float:
+        """Close idle sessions. Return when to check again."""
         for _, database in list(self._databases.values()):
             await database.close_if_idle()
+        is_open = any(database.has_session for _, database in self._databases.values())
+        return self.system.now() if is_open else math.inf
 
 
 def _extract_session_config(config: Config) -> Config:

@@ -10,6 +10,17 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
 
+PATHS = (
+    *OIDC_PATHS,
+    *merge.PATHS,
+    *entity.PATHS,
+    *entity_alias.PATHS,
+    *group.PATHS,
+    *group_alias.PATHS,
+    *lookup.PATHS,
+    *mfa.PATHS,
+)
+
 
 def declare_identity_engine(
     store: IdentityStore, mount_of: Callable[[str], Mount | None], auth_types: Callable[[], Collection[str]]
@@ -22,16 +33,7 @@ def declare_identity_engine(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
         make=lambda context: IdentityEngine(context, store, mount_of, auth_types),
-        paths=(
-            *OIDC_PATHS,
-            *merge.PATHS,
-            *entity.PATHS,
-            *entity_alias.PATHS,
-            *group.PATHS,
-            *group_alias.PATHS,
-            *lookup.PATHS,
-            *mfa.PATHS,
-        ),
+        paths=PATHS,
         periodic=run_periodic_work,
         built_in_mount_only=True,
         help="A login creates an entity with an alias. Operators assign names, metadata and policies to "

@@ -44,7 +44,7 @@ def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
         "merged_entity_ids": list(entity.merged) or None,
         "metadata": entity.metadata,
         "name": entity.name,
-        "namespace_id": "root",
+        "namespace_id": engine.system.namespace.id,
         "policies": list(entity.policies),
     }
 

@@ -26,7 +26,11 @@ _INCOMPLETE: Final = "'id' or 'mount_accessor' and 'name' must be provided"
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity alias by ID."""
     alias = _find_alias(engine.store.get_entity_by_alias_id(request.fields["id"]), request.fields["id"])
-    return None if alias is None else Response(data={**describe_alias(engine, alias), "namespace_id": "root"})
+    return (
+        None
+        if alias is None
+        else Response(data={**describe_alias(engine, alias), "namespace_id": engine.system.namespace.id})
+    )
 
 
 def _find_alias(entity: Entity | None, alias_id: str) -> Alias | None:

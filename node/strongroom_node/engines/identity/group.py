@@ -64,7 +64,7 @@ def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
         "metadata": group.metadata,
         "modify_index": group.modify_index,
         "name": group.name,
-        "namespace_id": "root",
+        "namespace_id": engine.system.namespace.id,
         "parent_group_ids": groups.list_parents(view, group.id) or None,
         "policies": None if group.policies is None else list(group.policies),
         "type": group.type,
@@ -124,19 +124,19 @@ async def _write_group(
         base = before or groups.build_group(tx, now, changes.get("name", ""), kind)
         groups.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
         if kind == "internal":
-            _set_member_groups(tx, request, base.id)
+            _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
             members = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if members and kind == "external":  # an empty list would remove the auth method's members
                 raise BadRequest(_EXTERNAL_MEMBERS)
-            groups.change_members(tx, base.id, members[:_MEMBERS_STEP])
+            groups.change_members(tx, base.id, members[:_MEMBERS_STEP], engine.store.ancestors)
         written = _require_group(tx, base.id).modify_index
     await tx.commit()
     for start in range(_MEMBERS_STEP, len(members), _MEMBERS_STEP):
         with engine.store.view.transaction() as tx:
             if _require_group(tx, base.id).modify_index != written:
                 raise BadRequest("the group was modified concurrently; read it and try again")
-            groups.change_members(tx, base.id, members[start : start + _MEMBERS_STEP])
+            groups.change_members(tx, base.id, members[start : start + _MEMBERS_STEP], engine.store.ancestors)
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
@@ -145,16 +145,16 @@ async def _require_entities(engine: IdentityEngine, members: Sequence[str]) -> N
     """Reject a long member list with an unknown entity ID before any batch is stored. Each batch checks again."""
     for start in range(0, len(members) if len(members) > _MEMBERS_STEP else 0, _MEMBERS_STEP):
         for entity_id in members[start : start + _MEMBERS_STEP]:
-            if engine.store.get_entity_exact(entity_id) is None:
+            if not groups.has_entity((engine.store.view, *engine.store.ancestors), entity_id):
                 raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         await asyncio.sleep(0)
 
 
-def _set_member_groups(tx: Transaction, request: Request, group_id: str) -> None:
+def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request, group_id: str) -> None:
     if request.has("member_group_ids"):
         children = request.fields["member_group_ids"]
         for child in children:
-            if groups.get(tx, child) is None:
+            if not groups.get(tx, child) and not any(groups.get(view, child) for view in engine.store.ancestors):
                 raise BadRequest(f'invalid group ID "{child[:64]}"')
         groups.set_children(tx, group_id, children)
 

@@ -21,7 +21,7 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
     group = engine.store.get_group_by_alias_id(request.fields["id"])
     if group is None or group.alias is None:
         return None
-    return Response(data={**describe_alias(engine, group.alias), "namespace_id": "root"})
+    return Response(data={**describe_alias(engine, group.alias), "namespace_id": engine.system.namespace.id})
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:

@@ -30,5 +30,5 @@ def identify_author(request: Request, operation: str = "") -> Author:
     token, operation = request.auth, operation or request.operation.value
     if token is None:
         return Author("", operation)
-    client_id = "" if token.entity_id else derive_client_id(token.policies)
+    client_id = "" if token.entity_id else derive_client_id(token.policies, token.namespace)
     return Author(token.display_name[:ACTOR_CHARACTERS_MAX], operation, token.entity_id, client_id)

@@ -3,6 +3,7 @@
 An entry at `trash/<expiry>-<id>` holds the secret's record. Its data stays in place, where no path can reach it.
 """
 
+import math
 from collections.abc import Iterator
 from typing import Final
 
@@ -61,8 +62,8 @@ def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
         after = names[-1]
 
 
-async def purge_expired(engine: KVEngine) -> float | None:
-    """Erase the expired entries with their data. Return the next expiry in Unix seconds, or None."""
+async def purge_expired(engine: KVEngine) -> float:
+    """Erase the expired entries with their data. Return the next expiry in Unix seconds, or infinity."""
     while names := engine.view.walk(TRASH, limit=PAGE_ENTRIES):
         now, key_count = engine.now(), 0
         if _parse_expiry(names[0]) > now:
@@ -77,7 +78,7 @@ async def purge_expired(engine: KVEngine) -> float | None:
                     tx.delete(key)
                 key_count += len(keys)
         await tx.commit()
-    return None
+    return math.inf
 
 
 def _parse_expiry(name: str) -> int:

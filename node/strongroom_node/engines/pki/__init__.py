@@ -24,11 +24,12 @@ from strongroom_node.engines.pki.paths import (
 from strongroom_node.sdk.engine import EngineType
 
 
-async def run_periodic_work(engine: PKIEngine) -> None:
-    """Run a mount's periodic work: rebuild CRLs that expire soon, tidy, and delete expired ACME records."""
-    await refresh_crls(engine)
-    await tidy.run_periodic_tidy(engine)
-    await delete_due_records(engine)
+async def run_periodic_work(engine: PKIEngine) -> float:
+    """Run a mount's periodic work: rebuild CRLs that expire soon, tidy, and delete expired ACME records.
+
+    Return when more is due.
+    """
+    return min(await refresh_crls(engine), await tidy.run_periodic_tidy(engine), await delete_due_records(engine))
 
 
 ENGINE = EngineType(

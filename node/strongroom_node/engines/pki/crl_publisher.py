@@ -7,6 +7,7 @@ records.
 """
 
 import asyncio
+import math
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -286,14 +287,14 @@ def _sign_delta(
     return DeltaCRL(number=number, made=validity[0], ends=validity[1], list=signed)
 
 
-async def refresh_crls(engine: PKIEngine) -> None:
-    """Rebuild CRLs that expire soon and delta CRLs that are due. Runs about once a minute on the active node.
+async def refresh_crls(engine: PKIEngine) -> float:
+    """Rebuild CRLs that expire soon and delta CRLs that are due. Return when the next rebuild is due.
 
     Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild.
     """
     config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
-    expiry = parse_duration(config.expiry)
+    margin, due = min(grace, parse_duration(config.expiry) / 2), math.inf
     for authority in map_cas_to_issuers(engine):
         await asyncio.sleep(0)  # each CA scans all issuers
         if find_revocation_signer(engine, authority) is None:
@@ -301,9 +302,14 @@ async def refresh_crls(engine: PKIEngine) -> None:
         head, delta = load_crl_head(engine, authority), load_delta_crl(engine, authority)
         is_by_time = config.auto_rebuild or config.disable
         lacks_some = not is_by_time and bool(engine.view.walk(f"{CRLS}{authority}/new", limit=1))
-        if head is None or lacks_some or head.ends - now < min(grace, expiry / 2):
+        if head is None or lacks_some or head.ends - now < margin:
             await publish_crl(engine, authority)
-        elif config.enable_delta and (
-            delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval)
-        ):
+            due = now
+        elif not config.enable_delta:
+            due = min(due, head.ends - margin)
+        elif delta is None or now - delta.made >= parse_duration(config.delta_rebuild_interval):
             await publish_delta_crl(engine, authority)
+            due = now
+        else:
+            due = min(due, head.ends - margin, delta.made + parse_duration(config.delta_rebuild_interval))
+    return due

@@ -1,5 +1,6 @@
 """Automatic rotation: the index of due keys, and their rotation on the active node."""
 
+import math
 from typing import Final
 
 import structlog
@@ -21,20 +22,18 @@ PAGE_SIZE: Final = 64
 _log = structlog.get_logger("transit")
 
 
-async def rotate_due_keys(engine: TransitEngine) -> None:
-    """Rotate every key that is due. A key that fails to rotate does not block the others."""
+async def rotate_due_keys(engine: TransitEngine) -> float:
+    """Rotate every key that is due. A key that fails to rotate does not block the others.
+
+    Return when the first key is due, which is in the past if one has failed.
+    """
     now = engine.now()
     after = ""
-    while True:
-        entries = engine.view.walk(DUE, after=after, limit=PAGE_SIZE)
+    while entries := [entry for entry in engine.view.walk(DUE, after, PAGE_SIZE) if parse_due_path(entry)[0] <= now]:
         for entry in entries:
-            at, name = parse_due_path(entry)
-            if at > now:
-                return
-            await _rotate_key(engine, at, name)
-            after = entry
-        if len(entries) < PAGE_SIZE:
-            return
+            await _rotate_key(engine, *parse_due_path(entry))
+        after = entries[-1]
+    return min((parse_due_path(first)[0] for first in engine.view.walk(DUE, limit=1)), default=math.inf)
 
 
 async def _rotate_key(engine: TransitEngine, at: int, name: str) -> None:

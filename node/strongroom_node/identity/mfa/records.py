@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.totp import TOTP
 
 METHOD: Final = "method/"
@@ -131,9 +132,15 @@ class MFAMethod(msgspec.Struct, frozen=True, kw_only=True):
         """Return True if the user enters a passcode, and False if the service sends a push notification."""
         return isinstance(self.settings, TOTPSettings) or getattr(self.settings, "use_passcode", False)
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self, namespace: Namespace) -> dict[str, Any]:
         """Return the method in API format."""
-        common = {"id": self.id, "name": self.name, "type": self.type, "namespace_id": "root", "namespace_path": ""}
+        common = {
+            "id": self.id,
+            "name": self.name,
+            "type": self.type,
+            "namespace_id": namespace.id,
+            "namespace_path": namespace.path,
+        }
         return {**self.settings.describe(), **common}
 
 
@@ -148,9 +155,9 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
     identity_group_ids: tuple[str, ...] = ()
     identity_entity_ids: tuple[str, ...] = ()
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self, namespace: Namespace) -> dict[str, Any]:
         """Return the enforcement in API format."""
-        return {**msgspec.structs.asdict(self), "namespace_id": "root", "namespace_path": ""}
+        return {**msgspec.structs.asdict(self), "namespace_id": namespace.id, "namespace_path": namespace.path}
 
 
 class MFAAttempts(msgspec.Struct, frozen=True, kw_only=True):

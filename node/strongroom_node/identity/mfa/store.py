@@ -10,8 +10,8 @@ from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.totp import TOTP
-from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -23,9 +23,9 @@ _STEP: Final = 5000
 class MFAStore:
     """The stored methods, enforcements and secrets. `now` returns Unix seconds."""
 
-    def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
+    def __init__(self, scope: Scope, now: Callable[[], float]) -> None:
         """Read nothing yet, because the barrier may still be sealed."""
-        self.view = barrier.view("mfa/")
+        self.view = scope.view("mfa/")
         self.now = now
 
     # --- methods -------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ async def node():
 
 async def test_a_request_that_will_write_goes_to_the_active_node_at_once(node):
     def where(path):
-        return node.core.parts.router.select_node(Request(Operation.UPDATE, path))
+        return node.core.namespaces.boundary.select_node(Request(Operation.UPDATE, path))
 
     await node.ask("update", "sys/mounts/transit", type="transit")
     assert where("transit/encrypt/orders") is Where.USUAL  # encrypting makes the key

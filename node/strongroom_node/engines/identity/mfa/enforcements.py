@@ -18,7 +18,7 @@ _TARGET_FIELDS: Final = ("auth_method_accessors", "auth_method_types", "identity
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an enforcement by name."""
     enforcement = engine.store.mfa.get_enforcement(request.fields["name"])
-    return None if enforcement is None else Response(data=enforcement.describe())
+    return None if enforcement is None else Response(data=enforcement.describe(engine.system.namespace))
 
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
@@ -58,7 +58,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     enforcements = engine.store.mfa.list_enforcements()
     return listing(
         [enforcement.name for enforcement in enforcements],
-        {enforcement.name: enforcement.describe() for enforcement in enforcements},
+        {enforcement.name: enforcement.describe(engine.system.namespace) for enforcement in enforcements},
     )
 
 

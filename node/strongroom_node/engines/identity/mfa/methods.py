@@ -18,16 +18,18 @@ from strongroom_node.sdk.response import Response, listing
 async def read(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an MFA method of any type by ID."""
     method = engine.store.mfa.get_method(request.fields["method_id"])
-    return None if method is None else Response(data=method.describe())
+    return None if method is None else Response(data=method.describe(engine.system.namespace))
 
 
 async def list_all(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List the IDs of all MFA methods, with the settings of each."""
-    return _build_listing(engine.store.mfa.list_methods())
+    return _build_listing(engine, engine.store.mfa.list_methods())
 
 
-def _build_listing(methods: list[MFAMethod]) -> Response | None:
-    return listing([method.id for method in methods], {method.id: method.describe() for method in methods})
+def _build_listing(engine: IdentityEngine, methods: list[MFAMethod]) -> Response | None:
+    return listing(
+        [method.id for method in methods], {method.id: method.describe(engine.system.namespace) for method in methods}
+    )
 
 
 async def _read_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:
@@ -35,11 +37,11 @@ async def _read_method(kind: str, engine: IdentityEngine, request: Request) -> R
     method = engine.store.mfa.get_method(request.fields["method_id"])
     if method is not None and method.type != kind:
         raise BadRequest(f"failed to find the method ID under MFA type {kind}.")
-    return None if method is None else Response(data=method.describe())
+    return None if method is None else Response(data=method.describe(engine.system.namespace))
 
 
 async def _list_methods(kind: str, engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- as above
-    return _build_listing([method for method in engine.store.mfa.list_methods() if method.type == kind])
+    return _build_listing(engine, [method for method in engine.store.mfa.list_methods() if method.type == kind])
 
 
 async def _write_method(kind: str, engine: IdentityEngine, request: Request) -> Response | None:

@@ -1,5 +1,7 @@
 """OpenID Connect: identity tokens, and OIDC providers through which users log in to other applications."""
 
+import math
+
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import (
     assignments,
@@ -13,6 +15,7 @@ from strongroom_node.engines.identity.oidc import (
     scopes,
     tokens,
 )
+from strongroom_node.engines.identity.oidc.store import DUE
 
 PATHS = (
     *keys.PATHS,
@@ -26,7 +29,11 @@ PATHS = (
 )
 
 
-async def run_periodic_work(engine: IdentityEngine) -> None:
-    """Run the periodic work: rotate keys that are due and delete expired grants."""
+async def run_periodic_work(engine: IdentityEngine) -> float:
+    """Run the periodic work: rotate keys that are due and delete expired grants. Return when more is due."""
     await keyring.rotate_due_keys(engine)
     await grants.delete_expired_grants(engine)
+    view = engine.store.oidc
+    rotations = [int(first.partition("/")[0], 16) for first in view.walk(DUE, limit=1)]
+    expiries = [(int(minute.rstrip("/"), 16) + 1) * 60 for minute in view.list_page(grants.GRANTS, limit=1)]
+    return min((*rotations, *expiries), default=math.inf)

@@ -68,7 +68,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
         "aud": client.client_id,
         "iat": now,
         "exp": now + client.id_token_ttl,
-        "namespace": "root",
+        "namespace": engine.system.namespace.id,
         "at_hash": encode_base64url(compute_half_hash(access, algorithm)),
         "c_hash": encode_base64url(compute_half_hash(request.get("code"), algorithm)),
     }

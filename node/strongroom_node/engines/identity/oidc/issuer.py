@@ -17,7 +17,7 @@ def resolve_issuer_url(engine: IdentityEngine, configured: str, path: str) -> st
     if not configured:
         with engine.store.oidc.transaction():  # makes a standby forward the request
             pass
-    return f"{configured or engine.system.api_address()}/v1/identity/oidc{path}"
+    return f"{configured or engine.system.api_address()}/v1/{engine.system.namespace.path}identity/oidc{path}"
 
 
 def validate_issuer_url(text: str) -> str:

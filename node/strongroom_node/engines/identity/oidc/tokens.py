@@ -83,7 +83,7 @@ async def issue_token(engine: IdentityEngine, request: Request) -> Response | No
         "aud": role.client_id,
         "iat": now,
         "exp": now + role.ttl,
-        "namespace": "root",
+        "namespace": engine.system.namespace.id,
     }
     token = await keyring.sign(engine, key, claims)
     return Response(data={"token": token, "client_id": role.client_id, "ttl": role.ttl})

@@ -1,5 +1,6 @@
 """The ACME records below `acme/`: accounts, orders, authorizations, external account bindings and used nonces."""
 
+import math
 from typing import Final
 
 import msgspec
@@ -171,8 +172,8 @@ def delete_expired_accounts(tx: Transaction, after: str, now: int, buffer: int, 
     return names, removed
 
 
-async def delete_due_records(engine: PKIEngine) -> None:
-    """Delete expired orders, authorizations and nonces, and unused accounts."""
+async def delete_due_records(engine: PKIEngine) -> float:
+    """Delete expired orders, authorizations and nonces, and unused accounts. Return the next expiry."""
     last, is_more = f"{engine.now():010x}", True
     while is_more:
         with engine.view.transaction() as tx:
@@ -185,3 +186,4 @@ async def delete_due_records(engine: PKIEngine) -> None:
                 tx.delete(path)
         await tx.commit()
         is_more = len(keys) == DUE_MAX
+    return min((int(first[:10], 16) + 1 for first in engine.view.walk(DUE, limit=1)), default=math.inf)

@@ -5,6 +5,7 @@ can report it, and after a failover the new active node resumes from it.
 """
 
 import asyncio
+import math
 from contextlib import suppress
 from typing import Any, Final
 
@@ -205,13 +206,17 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
     return [name for name in directory.names if name != directory.default and load_issuer(store, name).ends < cutoff]
 
 
-async def run_periodic_tidy(engine: PKIEngine) -> None:
-    """Start auto-tidy if it is due, and continue a running operation. Runs about once a minute on the active node."""
+async def run_periodic_tidy(engine: PKIEngine) -> float:
+    """Start auto-tidy if it is due, and continue a running operation. Return when either is due next."""
     status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
     is_due = engine.now() - status.finished >= config.interval_duration
     if config.enabled and status.state != _RUNNING and is_due:
         await begin_tidy(engine, config.options)
     await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)
+    status = load_tidy_status(engine)
+    if status.state == _RUNNING:
+        return engine.now()
+    return status.finished + config.interval_duration if config.enabled else math.inf
 
 
 # --- request handlers

@@ -1,0 +1,66 @@
+"""The services that a process has once, and that the components of all its namespaces share."""
+
+import time
+from collections.abc import Awaitable, Callable
+
+from strongroom_node.audit.broker import AuditBroker
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.mounts.plugins import find_installed_plugins
+from strongroom_node.core.mounts.router import PathTables
+from strongroom_node.core.settings import ClusterSettings
+from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.expiration.time_slices import Pacer
+from strongroom_node.identity.lockout import LockoutTables
+from strongroom_node.identity.store import ENTITY_CACHE_SIZE
+from strongroom_node.policy.store import PolicyCacheBudgets
+from strongroom_node.quotas.bucket import RateLimitBuckets
+from strongroom_node.quotas.store import QuotaStore
+from strongroom_node.sdk.cache_budget import CacheBudget
+from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.usage.counting import ProcessCounters
+from strongroom_node.watch.registry import WatchRegistry
+from strongroom_storage.barrier.barrier import Barrier
+
+
+class NodeServices:
+    """Everything that is slow to construct, limited per node, or must outlive an evicted namespace."""
+
+    def __init__(
+        self,
+        barrier: Barrier,
+        config: CoreConfig,
+        settings: ClusterSettings,
+        audit: AuditBroker,
+        metrics: Metrics,
+        buckets: RateLimitBuckets,
+        require_active: Callable[[], Awaitable[None]],
+        now: Callable[[], float] = time.time,
+    ) -> None:
+        """Construct the services without reading or starting anything.
+
+        `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
+        confirmed as the active node.
+        """
+        self.barrier, self.config, self.settings = barrier, config, settings
+        self.audit, self.metrics, self.buckets = audit, metrics, buckets
+        self.require_active, self.now = require_active, now
+        self.quotas = QuotaStore(barrier, now, buckets)
+        self.engine_work = ThreadPool("engine", ENGINE_THREADS)
+        self.long_work = ThreadPool("long", ENGINE_THREADS)
+        self.login_work = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count)
+        self.installed_plugins = find_installed_plugins()
+        self.path_tables: PathTables = {}
+        self.closing_engines = BackgroundTasks()
+        self.lease_pacer = Pacer()
+        self.lockouts = LockoutTables(config.user_lockout)
+        self.policy_budgets = PolicyCacheBudgets()
+        self.entity_budget = CacheBudget(ENTITY_CACHE_SIZE)
+        self.watchers = WatchRegistry()
+        self.counters = ProcessCounters(now, is_enabled=config.tracks_usage)
+
+    def close(self) -> None:
+        """Stop the thread pools."""
+        self.engine_work.stop()
+        self.long_work.stop()
+        self.login_work.stop()

@@ -1,0 +1,152 @@
+"""The ACL of an ancestor's token in a descendant namespace. Pure."""
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.permission import Decision, Permission
+from strongroom_node.policy.table import RuleTable
+from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.spelling import Spelling
+
+SELF_PATHS: Final = frozenset({"sys/capabilities-self", "sys/internal/ui/resultant-acl"})
+"""Paths that describe only the caller. The rules of its home, such as `default`, allow them in every descendant."""
+
+_NO_RULES: Final = RuleTable(())
+_NO_FIELDS: Final[dict[str, Field]] = {}
+
+
+class ACLLayer(NamedTuple):
+    """The caller's policies of one namespace. `prefix` leads from that namespace to the request's."""
+
+    namespace: Namespace
+    prefix: str
+    acl: ACL
+
+
+class NestedACL(ACL):
+    """The caller's policies in each namespace from its home down to the request's. Paths are relative to the latter.
+
+    Each namespace's policies are evaluated separately. One of them must allow a request, and a `deny` in any wins.
+    """
+
+    __slots__ = ("layers",)
+
+    def __init__(self, layers: tuple[ACLLayer, ...]) -> None:
+        """Combine the layers, which start with the caller's home."""
+        super().__init__(_NO_RULES)
+        self.layers = layers
+
+    def with_spelling(self, spelling: Spelling) -> ACL:
+        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
+        return NestedACL(
+            tuple(
+                layer._replace(
+                    acl=layer.acl.with_spelling(
+                        spelling.below(layer.prefix)._replace(mount=layer.prefix + spelling.mount)
+                    )
+                )
+                for layer in self.layers
+            )
+        )
+
+    def check(
+        self,
+        operation: Operation,
+        path: str,
+        data: dict[str, Any] | None = None,
+        wrap_ttl: float = 0.0,
+        has_wrap: bool = False,
+        fields: Mapping[str, Field] = _NO_FIELDS,
+    ) -> Decision:
+        """Authorize one request, like `ACL.check`."""
+        bits, granting = 0, []
+        for layer in self.layers:
+            decision = layer.acl.check(operation, self._qualify(layer, path), data, wrap_ttl, has_wrap, fields)
+            if decision.capability_bits & capability.DENY:
+                return Decision(allowed=False, capability_bits=capability.DENY)
+            bits |= decision.capability_bits
+            if decision.allowed:
+                granting.append((layer.namespace, decision))
+        return Decision(
+            allowed=bool(granting),
+            sudo=any(decision.sudo for _, decision in granting),
+            capability_bits=bits,
+            granting_policies=tuple(name for _, decision in granting for name in decision.granting_policies),
+            page_limit=min((decision.page_limit for _, decision in granting if decision.page_limit), default=0),
+            granting_namespaces=tuple(where for where, decision in granting for _ in decision.granting_policies),
+        )
+
+    def _qualify(self, layer: ACLLayer, path: str) -> str:
+        """Return a path as the policies of a layer name it."""
+        full_path = layer.prefix + path.lstrip("/")
+        if path in SELF_PATHS and layer is self.layers[0]:
+            is_denied = layer.acl.check(Operation.READ, full_path).capability_bits & capability.DENY
+            is_home_allowed = layer.acl.capabilities(path) != ["deny"]
+            return path if is_home_allowed and not is_denied else full_path
+        return full_path
+
+    def _find_permissions(self, operation: Operation, path: str) -> list[Permission]:
+        permissions = (layer.acl.find_permission(operation, self._qualify(layer, path)) for layer in self.layers)
+        return [permission for permission in permissions if permission is not None]
+
+    def find_permission(self, operation: Operation, path: str) -> Permission | None:
+        """Return a denial if there is one, else the highest permission with the operation's capability, else any."""
+        permissions = self._find_permissions(operation, path)
+        for bits in (capability.DENY, capability.REQUIRED.get(operation, 0)):
+            for permission in permissions:
+                if permission.bits & bits:
+                    return permission
+        return next(iter(permissions), None)
+
+    def capabilities(self, path: str) -> list[str]:
+        """Return the sorted capabilities on a path as sys/capabilities does."""
+        bits = 0
+        for permission in self._find_permissions(Operation.LIST, path):
+            bits |= permission.bits
+        return list(capability.list_capabilities(bits))
+
+    def has_mount_access(self, prefix: str) -> bool:
+        """Return whether a layer permits anything at or below a path, given with its trailing slash."""
+        return any(layer.acl.has_mount_access(layer.prefix + prefix) for layer in self.layers)
+
+    def is_uniform(self, folder: str) -> bool:
+        """Return True only if the same rules decide for all names directly in a folder."""
+        return all(layer.acl.is_uniform(layer.prefix + folder) for layer in self.layers)
+
+    def may_grant_below(self, prefix: str) -> bool:
+        """Return False only if nothing is permitted at or below a folder."""
+        return any(layer.acl.may_grant_below(layer.prefix + prefix) for layer in self.layers)
+
+    def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:  # noqa: ARG002 -- each layer has its own
+        """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace."""
+        resultant: dict[str, Any] = {"root": False, "exact_paths": {}, "glob_paths": {}}
+        for layer in self.layers:
+            described = layer.acl.describe_resultant(layer.namespace.path)
+            for kind in ("exact_paths", "glob_paths"):
+                for path, rule in described[kind].items():
+                    names = {*rule["capabilities"], *resultant[kind].get(path, rule)["capabilities"]}
+                    resultant[kind][path] = {**rule, "capabilities": ["deny"] if "deny" in names else sorted(names)}
+        return resultant
+
+
+def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int | None:
+    """Return the depth of the highest namespace whose policies allow a request; 0 for root, None if none does.
+
+    The token's home does not show a caller's authority: a tenant's group may have members from the root namespace.
+    """
+    if isinstance(acl, NestedACL):
+        layers = acl.layers
+    else:
+        is_tenant = request.auth is not None and bool(request.auth.namespace)
+        layers = (ACLLayer(request.resolved_namespace if is_tenant else ROOT_NAMESPACE, "", acl),)
+    fields = _NO_FIELDS if request.declaration is None else request.declaration.fields
+    for namespace, prefix, rules in layers:
+        wrap_ttl = request.wrap_ttl
+        decision = rules.check(request.operation, prefix + request.path, request.data, wrap_ttl, wrap_ttl > 0, fields)
+        if decision.allowed and (decision.sudo or not needs_sudo):
+            return namespace.path.count("/")
+    return None

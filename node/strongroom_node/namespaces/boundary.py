@@ -1,0 +1,134 @@
+"""Decides which namespace handles a request: the one that it addresses, or the one of the token or lease it names.
+
+Nothing here grants access. The chosen namespace's pipeline authenticates and authorizes the request from the start.
+"""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.pipeline import read_body
+from strongroom_node.namespaces.ledger import CURRENT_REQUEST
+from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
+from strongroom_node.sdk.errors import NotFound, RequestError
+from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+CHROOT_HEADER: Final = "X-Strongroom-Chroot-Namespace"
+"""Set by a listener with `chroot_namespace`, so that it reaches the active node. A client can only restrict itself."""
+
+_CALLER_PATHS: Final = frozenset(
+    {
+        *(f"auth/token/{action}-self" for action in ("lookup", "renew", "revoke")),
+        *(f"sys/wrapping/{action}" for action in ("wrap", "unwrap", "rewrap", "lookup")),
+    }
+)
+"""Paths that are handled in the home of the caller's token."""
+
+_NAMING_FIELDS: Final = {
+    **{f"auth/token/{action}": "token" for action in ("lookup", "renew", "revoke", "revoke-orphan")},
+    **dict.fromkeys(
+        ("sys/leases/lookup", "sys/leases/renew", "sys/leases/revoke", "sys/renew", "sys/revoke"), "lease_id"
+    ),
+}
+"""Paths that are handled in the namespace of the token or lease that this field names."""
+
+_NAMING_PREFIXES: Final = ("sys/leases/renew/", "sys/leases/revoke/", "sys/renew/", "sys/revoke/")
+"""Paths that end in a lease ID."""
+
+_REROUTED: Final = _CALLER_PATHS.union(_NAMING_FIELDS)
+
+
+class Boundary:
+    """Implements `core.pipeline.NamespaceBoundary`, and tells the gateway which node should handle a request."""
+
+    def __init__(self, tree: "NamespaceTree") -> None:
+        self._tree = tree
+        self._store = tree.store
+
+    def applies(self, request: Request) -> bool:
+        """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
+        if request.namespace:
+            return True
+        path = request.path
+        if path in _CALLER_PATHS:
+            return request.token.count(".") > 1
+        is_candidate = request.mount is None or path in _NAMING_FIELDS or path.startswith(_NAMING_PREFIXES)
+        return is_candidate and self._store.is_in_use
+
+    def is_tenant_token(self, token: str) -> bool:
+        """Return whether a token's suffix names an existing namespace."""
+        return self._store.find_by_suffix(token) is not None
+
+    async def handle(self, request: Request) -> Response | None:
+        """Handle a request in its namespace. Raises NotFound for an unknown one.
+
+        The request is rewritten to address that namespace by its header, so it can still be forwarded afterwards.
+        """
+        lineage, path = self._store.resolve(request.namespace, request.path)
+        request.namespace, request.path, request.mount, request.declaration = lineage.header, path, None, None
+        if (path in _REROUTED or path.startswith(_NAMING_PREFIXES)) and not lineage.locked_path:
+            lineage = await self._reroute(request)
+            request.namespace = lineage.header
+        request.resolved_namespace = lineage.namespace
+        runtime = self._tree.open(lineage.namespace.id)
+        if runtime.guard is None:
+            return await runtime.pipeline.handle(request, True)
+        runtime.guard.lineage = lineage
+        runtime.users += 1
+        before = CURRENT_REQUEST.set(request)
+        try:
+            return await runtime.pipeline.handle(request, True)
+        finally:
+            CURRENT_REQUEST.reset(before)
+            runtime.release()
+
+    async def _reroute(self, request: Request) -> Lineage:
+        """Return the namespace for a request that concerns the caller's token, or names a token or a lease."""
+        field = _NAMING_FIELDS.get(request.path)
+        if field is not None:
+            with suppress(RequestError):  # the pipeline reports a bad body, once it knows the caller
+                await read_body(request)
+        addressed = self._store.resolve(request.namespace, "")[0]
+        if not request.token:
+            return addressed
+        home = self._store.find_by_suffix(self._tree.root.parts.wrapping.extract_token(request.token)) or ROOT_LINEAGE
+        name = request.path if field is None else request.data.get(field)
+        if request.path in _CALLER_PATHS or (request.path == "auth/token/lookup" and not name):
+            return home
+        if not isinstance(name, str) or not name:
+            return addressed
+        # Without a suffix, the name is root's or is unknown. A tenant is told the same in both cases.
+        target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
+        chroot = request.headers.get(CHROOT_HEADER)
+        if target is None or (chroot and not target.namespace.path.startswith(chroot + "/")):
+            return addressed
+        return target
+
+    # --- for the gateway, based on this node's state
+
+    def find_route(self, request: Request) -> tuple[Route | None, str]:
+        """Return the route that a request addresses, and the request's path in the route's namespace."""
+        route = None if request.namespace else self._tree.root.parts.router.find(request.path)
+        if route is not None:
+            return route, request.path
+        try:
+            lineage, path = self._store.resolve(request.namespace, request.path)
+        except NotFound:
+            return None, request.path
+        return self._tree.open(lineage.namespace.id).parts.router.find(path), path
+
+    def select_node(self, request: Request) -> Where:
+        """Return which node should handle a request."""
+        route, path = self.find_route(request)
+        return Where.USUAL if route is None else route.select_node(path, request.operation)
+
+    def is_replayable(self, request: Request) -> bool:
+        """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
+        route, path = self.find_route(request)
+        return route is not None and route.is_replayable(path, request.operation)

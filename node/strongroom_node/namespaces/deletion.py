@@ -1,0 +1,77 @@
+"""Deletes a tainted namespace: its leases, then its data, and its name last, so that a failover can resume it."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from strongroom_node.core.components import Components
+from strongroom_node.expiration.lease import DECODE_ERRORS
+from strongroom_node.expiration.time_slices import CommitPipeline
+from strongroom_node.namespaces.store import NamespaceRecord
+from strongroom_node.namespaces.tokens import SHADOW, build_link_key
+from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.transaction import Transaction
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+BATCH_KEYS: Final = 256
+"""Keys that one transaction deletes, which takes about 3 ms."""
+
+_log = structlog.get_logger("core")
+
+
+async def advance_deletion(tree: "NamespaceTree", parts: Components, record: NamespaceRecord) -> bool:
+    """Continue a deletion. Return whether it is complete, or must wait for leases that could not be revoked yet."""
+    leases = parts.scope.view("lease/id/")
+    if leases.walk(limit=1):
+        try:
+            await parts.leases.expire_all()
+            await parts.expiration.run_until_idle(with_tasks=False)
+        except DECODE_ERRORS:
+            if not record.is_forced:
+                raise
+    with leases.transaction() as tx:  # sees a lease whose commit is still in flight
+        has_leases = bool(tx.walk(limit=1))
+    if has_leases and not record.is_forced:
+        return False
+    if has_leases:
+        _log.warning("leases abandoned", namespace=record.path, number=tree.ledger.get(record.id).usage.leases)
+    for mount in parts.mounts.all().values():
+        parts.lockout.delete_for_mount(mount.accessor)
+    await _purge(tree, parts, record)
+    tree.evict(record.id)
+    _log.info("namespace deleted", path=record.path, id=record.id)
+    return True
+
+
+async def _purge(tree: "NamespaceTree", parts: Components, record: NamespaceRecord) -> None:
+    """Delete the data, and then the record in a transaction that finds no data left."""
+    commits, is_gone = CommitPipeline(tree.node.lease_pacer), False
+    while not is_gone:
+        await commits.wait_for_slot()
+        with parts.scope.view("").transaction() as tx:
+            # Leases go first: after a failover, an abandoned one must not be revoked by a half-deleted mount.
+            if not (
+                tx.delete_tree("lease", BATCH_KEYS) or _delete_tokens(tree, parts, tx) or tx.delete_tree("", BATCH_KEYS)
+            ):
+                tree.ledger.close(tx, record)
+                tree.store.delete(tx, record)
+                is_gone = True
+        commits.add(tx)
+    await commits.finish()
+
+
+def _delete_tokens(tree: "NamespaceTree", parts: Components, tx: Transaction) -> int:
+    """Delete a batch of the remaining token records, with the links to shadows in their homes. Return its size."""
+    keys = tx.walk("token/id", limit=BATCH_KEYS)
+    for key in keys:
+        with suppress(*DECODE_ERRORS):  # a link that remains is deleted with its token
+            entry = decode_entry(tx.get("token/id/" + key) or b"")
+            if entry.type == SHADOW:
+                home = tree.store.create_scope(entry.namespace or ROOT_ID).view("token/")
+                tx.at(home).delete(build_link_key(key, parts.namespace))
+        tx.delete("token/id/" + key)
+    return len(keys)

@@ -1,0 +1,260 @@
+"""What one namespace may do with the namespaces below it: create, read, limit, lock and delete them."""
+
+import asyncio
+import hashlib
+import hmac
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.core.mounts.table import MountTable, build_default_mounts
+from strongroom_node.expiration.index import DUE_IMMEDIATELY
+from strongroom_node.namespaces.ledger import WorkKind
+from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, validate_name
+from strongroom_node.namespaces.store import Lineage, NamespaceLock, NamespaceRecord, build_not_found_error
+from strongroom_node.namespaces.usage import NO_USAGE, Usage
+from strongroom_node.policy.builtin import DEFAULT_TEXT
+from strongroom_node.policy.store import PolicyStore
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.ids import generate_salt
+from strongroom_storage.crypto.entropy import random_base62, random_uuid
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.core.components import Components
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+FIRST_FORMAT: Final = 3
+"""An older node that became active would serve no namespace, and never expire a namespace's leases."""
+
+PAGE_SIZE: Final = 64
+"""Records read between yields to the event loop."""
+
+UNLOCK_KEY_CHARACTERS: Final = 24
+
+DELETION_WAIT_SECONDS: Final = 2.0
+"""How long a deletion's response waits for completion. Terraform deletes the parent right afterwards."""
+
+_DELETION_POLL_SECONDS: Final = 0.01
+
+_log = structlog.get_logger("core")
+
+
+class Descendants:
+    """The namespaces below one namespace. All names and paths are relative to it, so none leads up or sideways."""
+
+    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+        self._tree, self._store = tree, tree.store
+        self._namespace = lineage.namespace
+        self._header = lineage.header
+        self._ancestor_ids = tuple(namespace.id for namespace in lineage.chain[1:])
+
+    # --- reading
+
+    def get_child(self, name: str) -> NamespaceRecord | None:
+        """Return a child's record, even if it is being deleted."""
+        return self._store.get_child(self._namespace.id, name)
+
+    def get_own_record(self) -> NamespaceRecord | None:
+        """Return the record of the namespace itself; None for root."""
+        return None if self._namespace.is_root else self._store.get(self._namespace.id)
+
+    def get_usage(self, record: NamespaceRecord) -> Usage:
+        """Return the usage of a namespace together with its descendants."""
+        return self._tree.ledger.get(record.id).usage
+
+    async def sum_usage(self) -> Usage:
+        """Return the usage of this namespace's subtree. The root namespace's own data is not counted."""
+        if (own := self.get_own_record()) is not None:
+            return self.get_usage(own)
+        total = NO_USAGE
+        async for child in self.iter_children():
+            total = total.add(self.get_usage(child)).add(Usage(namespaces=1))
+        return total
+
+    async def iter_children(
+        self, after: str = "", parent: NamespaceRecord | None = None
+    ) -> AsyncIterator[NamespaceRecord]:
+        """Yield the children of this namespace or of a descendant by name, without opening them."""
+        parent_id = self._namespace.id if parent is None else parent.id
+        names = self._store.get_child_names(parent_id)
+        while page := names.list_page(after=after, limit=PAGE_SIZE):
+            for name in page:
+                if (record := self._store.get_child(parent_id, name)) is not None:
+                    yield record
+            after = page[-1]
+            await asyncio.sleep(0)
+
+    async def iter_descendants(self, parent: NamespaceRecord | None = None) -> AsyncIterator[NamespaceRecord]:
+        """Yield all descendants, each before its own children, without opening them."""
+        async for child in self.iter_children(parent=parent):
+            yield child
+            async for descendant in self.iter_descendants(child):
+                yield descendant
+
+    def locate(self, path: str) -> tuple[str, str]:
+        """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
+        try:
+            lineage, rest = self._store.resolve(self._header, path)
+        except NotFound:
+            return self._namespace.id, path
+        return lineage.namespace.id, rest
+
+    @contextmanager
+    def keep_open(self, namespace_id: str) -> Iterator["Components"]:
+        """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
+        lineage = self._store.find_by_id(namespace_id)
+        if lineage is None or lineage.is_tainted or self._namespace not in lineage.chain:
+            raise build_not_found_error()
+        with self._tree.keep_open(namespace_id) as runtime:
+            yield runtime.parts
+
+    def create_identity_view(self, record: NamespaceRecord) -> StorageView:
+        """Return a descendant's `identity/` view, without opening the namespace."""
+        return self._store.create_scope(record.id).view("identity/")
+
+    def lookup_token(self, token: str) -> TokenEntry | None:
+        """Return the entry of a token whose home is this namespace or a descendant, or None."""
+        home = self._store.find_by_suffix(token)
+        if home is None or self._namespace not in home.chain:
+            return None
+        return self._tree.open(home.namespace.id).parts.tokens.lookup(token)
+
+    # --- creating and changing
+
+    async def create_or_update(self, name: str, custom_metadata: dict[str, str]) -> NamespaceRecord:
+        """Create a child, or replace the metadata of an existing one. Raises BadRequest or TooManyRequests."""
+        validate_name(name)
+        with self._store.transaction() as tx:
+            record = self._store.get_child(self._namespace.id, name, tx)
+            is_new = record is None
+            record = replace(
+                self._draft_child(tx, name) if record is None else _require_live(record),
+                custom_metadata=custom_metadata,
+            )
+            self._store.put(tx, record)
+            if is_new:
+                self._write_initial_records(tx, record)
+        await tx.commit()
+        if is_new:
+            _log.info("namespace created", path=record.path, id=record.id)
+        return record
+
+    def _draft_child(self, tx: Transaction, name: str) -> NamespaceRecord:
+        if not self._tree.node.barrier.all_read(FIRST_FORMAT):
+            raise BadRequest(
+                f"namespaces need storage format {FIRST_FORMAT}, which not all nodes of this cluster support yet: "
+                "upgrade or remove the older nodes"
+            )
+        if len(self._ancestor_ids) >= DEPTH_MAX:
+            raise BadRequest(f"namespaces can be nested at most {DEPTH_MAX} levels deep")
+        if not self._namespace.is_root:
+            own = self._store.get(self._namespace.id, tx)
+            if own is None or own.tainted:
+                raise build_not_found_error()
+        self._tree.open(self._namespace.id).parts.mounts.require_free_in(tx, name + "/")
+        namespace_id = random_base62(ID_CHARACTERS)
+        while self._store.get(namespace_id, tx) is not None:
+            namespace_id = random_base62(ID_CHARACTERS)
+        path = f"{self._namespace.path}{name}/"
+        return NamespaceRecord(id=namespace_id, uuid=random_uuid(), path=path, ancestors=self._ancestor_ids)
+
+    def _write_initial_records(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Write the built-in mounts, the default policy and the token salt, without opening the namespace."""
+        scope, now = self._store.create_scope(record.id), self._tree.node.now
+        mounts = MountTable(scope, self._tree.root.parts.mounts.limits_usual)
+        for mount in build_default_mounts(now()):
+            mounts.put_in(tx, mount)
+        PolicyStore(scope, now).put_in(tx, "default", DEFAULT_TEXT)
+        tx.at(scope.view("token/")).put("salt", generate_salt())
+
+    async def change(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
+        """Change the record of a descendant, or with an empty path of this namespace. Raises BadRequest."""
+        with self._store.transaction() as tx:
+            record = apply(_require_live(self._require_record(tx, path)))
+            self._store.put(tx, record)
+        await tx.commit()
+        return record
+
+    def _require_record(self, tx: Transaction, path: str) -> NamespaceRecord:
+        if not path and self._namespace.is_root:
+            raise BadRequest("the root namespace cannot be locked or unlocked")
+        record = None if path else self._store.get(self._namespace.id, tx)
+        parent_id = self._namespace.id
+        for name in path.split("/") if path else ():
+            if (record := self._store.get_child(parent_id, name, tx)) is None:
+                break
+            parent_id = record.id
+        if record is None:
+            raise BadRequest("requested namespace does not exist")
+        return record
+
+    # --- locking
+
+    async def lock(self, path: str, depth: int) -> str:
+        """Lock a namespace's API, and return the key. `depth` is that of the policy which allows it.
+
+        A lock from further up replaces an existing one, so that a tenant cannot forestall it with its own.
+        """
+        key = random_base62(UNLOCK_KEY_CHARACTERS)
+
+        def set_lock(record: NamespaceRecord) -> NamespaceRecord:
+            if record.lock is not None and record.lock.depth <= depth:
+                raise BadRequest(f'cannot lock namespace "{record.path}": it is already locked')
+            return replace(record, lock=NamespaceLock(_hash_key(key), depth))
+
+        _log.info("namespace locked", path=(await self.change(path, set_lock)).path)
+        return key
+
+    async def unlock(self, path: str, key: str, sudo_depth: int | None) -> None:
+        """Unlock a namespace with its key, or with `sudo` from a namespace at least as high as the lock's."""
+
+        def remove_lock(record: NamespaceRecord) -> NamespaceRecord:
+            if record.lock is None:
+                raise BadRequest(f'namespace "{record.path}" is not locked')
+            if key and not hmac.compare_digest(_hash_key(key), record.lock.key_hash):
+                raise BadRequest("incorrect unlock key")
+            if not key and (sudo_depth is None or sudo_depth > record.lock.depth):
+                raise BadRequest("provide unlock_key, or use sudo from the namespace that set the lock or an ancestor")
+            return replace(record, lock=None)
+
+        _log.info("namespace unlocked", path=(await self.change(path, remove_lock)).path)
+
+    # --- deleting
+
+    async def delete(self, name: str, depth: int, *, force: bool) -> bool:
+        """Start deleting a child, and wait briefly for completion. Return False if it does not exist.
+
+        `depth` is that of the policy which allows it. Raises BadRequest.
+        """
+        with self._store.transaction() as tx:
+            record = self._store.get_child(self._namespace.id, name, tx)
+            if record is None:
+                return False
+            if tx.at(self._store.get_child_names(record.id)).list_page(limit=1):
+                raise BadRequest(f'cannot delete namespace ("{record.path}") containing child namespaces')
+            if record.lock is not None and record.lock.depth < depth:
+                raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
+            self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
+            self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)
+        await tx.commit()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DELETION_WAIT_SECONDS):
+                while not self._tree.node.barrier.is_sealed and self._store.get(record.id) is not None:  # noqa: ASYNC110
+                    await asyncio.sleep(_DELETION_POLL_SECONDS)
+        return True
+
+
+def _require_live(record: NamespaceRecord) -> NamespaceRecord:
+    if record.tainted:
+        raise BadRequest(f'the namespace "{record.path}" is being deleted')
+    return record
+
+
+def _hash_key(key: str) -> bytes:
+    return hashlib.sha256(key.encode(errors="surrogatepass")).digest()

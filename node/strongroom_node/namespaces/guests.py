@@ -1,0 +1,104 @@
+"""Guests: callers whose token belongs to an ancestor of the request's namespace."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.identity.store import IdentityStore, ResolvedEntity
+from strongroom_node.namespaces.acl import ACLLayer, NestedACL
+from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.policy.acl import ACL, NO_RULES
+from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
+from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.store import TokenStore
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.links import NamespaceLinks
+
+
+class TenantACLResolver(ACLResolver):
+    """Resolves callers outside the root namespace. A guest's token, entity and policies are read in its home."""
+
+    def __init__(
+        self, links: "NamespaceLinks", policies: PolicyStore, identity: IdentityStore, tokens: TokenStore
+    ) -> None:
+        super().__init__(policies, identity, tokens)
+        self._links = links
+        self.lookup_token = partial(_lookup_token, links, tokens, links.namespace.suffix)
+
+    def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
+        """Return the policies of a token's entity in its home, or None if the entity is disabled or deleted."""
+        if entry.namespace == self._home:
+            return super().get_identity_policies(entry)
+        home = self._links.ancestors.get(entry.namespace)
+        return None if home is None else self._links.open_ancestor(home).acl_resolver.get_identity_policies(entry)
+
+    def get_token_store(self, entry: TokenEntry) -> TokenStore:
+        """Return the store that holds a caller's token."""
+        home = self._links.ancestors.get(entry.namespace)
+        return self._tokens if home is None else self._links.open_ancestor(home).tokens
+
+    def find_identity_store(self, entity_id: str) -> IdentityStore:
+        """Return the store that holds a caller's entity: this namespace's, or else the nearest ancestor's."""
+        if self._identity.get_entity(entity_id) is None:
+            for ancestor in reversed(self._links.ancestors.values()):
+                identity = self._links.open_ancestor(ancestor).identity
+                if identity.get_entity(entity_id) is not None:
+                    return identity
+        return self._identity
+
+    def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:
+        """Return the caller's ACL. Unless `at_once` is set, raise PolicyNotCompiled if compiling would be slow."""
+        if entry.namespace == self._home:
+            return super().get_acl(entry, identity_policies, at_once=at_once)
+        home = self._links.ancestors.get(entry.namespace)
+        if home is None:
+            return NO_RULES
+        acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, at_once=at_once)
+        if acl.is_root:
+            return acl
+        layers = [self._build_layer(home, acl)]
+        for namespace, policies, entity in self.list_memberships(entry):
+            if entity.policies:
+                layers.append(
+                    self._build_layer(namespace, policies.get_acl(entity.policies, entity.context, inline=at_once))
+                )
+        return NestedACL(tuple(layers))
+
+    async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
+        """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""
+        home = self._links.ancestors.get(entry.namespace)
+        if home is None:
+            return await super().load_acl(entry, identity_policies)
+        try:
+            return self.get_acl(entry, identity_policies, at_once=False)
+        except PolicyNotCompiled:
+            pass
+        await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
+        for _, policies, entity in self.list_memberships(entry):
+            await policies.precompile(entity.policies, entity.context)
+        return self.get_acl(entry, identity_policies)
+
+    def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
+        """Return a guest's entity as each namespace below its home sees it, down to this one."""
+        links, home = self._links, self._links.ancestors.get(entry.namespace)
+        if home is None or not entry.entity_id:
+            return []
+        entity, memberships = links.open_ancestor(home).identity.resolve(entry.entity_id), []
+        for namespace in links.ancestors.values():
+            if len(namespace.path) > len(home.path):
+                parts = links.open_ancestor(namespace)
+                entity = parts.identity.resolve_guest(entity)
+                memberships.append((namespace, parts.policies, entity))
+        return [*memberships, (links.namespace, self._policies, self._identity.resolve_guest(entity))]
+
+    def _build_layer(self, namespace: Namespace, acl: ACL) -> ACLLayer:
+        return ACLLayer(namespace, self._links.namespace.path[len(namespace.path) :], acl)
+
+
+def _lookup_token(links: "NamespaceLinks", own: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
+    """Look a token up in its home, if that is this namespace or an ancestor. No other store is ever consulted."""
+    if token.endswith(own_suffix):
+        return own.lookup(token)
+    return links.open_ancestor(links.ancestors.get(parse_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)

@@ -1,0 +1,186 @@
+"""The bookkeeping that ends every transaction with a write below `ns/`: usage, limits, generations and due times.
+
+It is driven by the written keys, so no component or engine can bypass it, and it needs no open namespace. Below
+`namespaces/`, `ledger/<id>` holds a `LedgerEntry`, and `due/<time>/<id>/<kind>` indexes the entry's two times.
+"""
+
+import math
+from collections.abc import Callable
+from contextvars import ContextVar
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_cluster.fsm import list_generation_classes
+from strongroom_node.core.periodic import PERIOD_SECONDS
+from strongroom_node.expiration.index import build_due_key, parse_due_key
+from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
+from strongroom_node.namespaces.usage import NO_USAGE, Usage, find_exceeded_limit, summarize_write
+from strongroom_node.sdk.errors import TooManyRequests
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.transaction import Transaction
+
+CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request", default=None)
+"""The request that this task handles in a namespace other than root. Without one, no limit applies."""
+
+_HAS_GROWN: Final = Request(Operation.DELETE, "")
+"""Replaces a request once it has added bytes, so that the byte limit never stops a request half-way."""
+
+_FREEING_PATTERNS: Final = ("revoke", "delete/", "destroy/")
+"""Paths that withdraw a secret, and may add a few bytes to record that."""
+
+
+class WorkKind(StrEnum):
+    """The kinds of scheduled work. They run independently, so that neither can delay the other."""
+
+    LEASES = "leases"  # expiry, engine tasks, and the deletion of the namespace
+    PERIODIC = "periodic"
+
+
+class LedgerEntry(msgspec.Struct, frozen=True, array_like=True):
+    """The usage of a namespace's subtree, and when the namespace itself has work next, in Unix seconds."""
+
+    usage: Usage = NO_USAGE
+    leases_due: float = math.inf
+    periodic_due: float = math.inf
+    writes: int = 0
+    """Counts the namespace's transactions, so that periodic work notices one that it may have missed."""
+
+
+class DueWork(NamedTuple):
+    """An entry of the due index."""
+
+    at: float
+    namespace_id: str
+    kind: WorkKind
+    key: str
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+decode_entry: Final = msgspec.msgpack.Decoder(LedgerEntry).decode
+
+
+class Ledger:
+    """The ledger of all namespaces. `now` returns Unix seconds."""
+
+    def __init__(self, barrier: Barrier, store: NamespaceStore, now: Callable[[], float]) -> None:
+        self._store = store
+        self._now = now
+        self._entries = barrier.view(PREFIX + "ledger/")
+        self._due = barrier.view(PREFIX + "due/")
+        self.on_due: Callable[[float], None] = lambda _at: None
+        """Called with the time of each new entry of the due index."""
+
+    def get(self, namespace_id: str, tx: Transaction | None = None) -> LedgerEntry:
+        """Return a namespace's entry, as applied or as a transaction sees it."""
+        source = self._entries if tx is None else tx.at(self._entries)
+        return source.get_checked(namespace_id, decode_entry) or LedgerEntry()
+
+    # --- the end of a transaction
+
+    def record_write(self, tx: Transaction) -> None:
+        """Add the bookkeeping for a transaction's writes. Raises TooManyRequests or NotFound to reject them all."""
+        by_namespace: dict[str, list[tuple[str, int, int]]] = {}
+        for key, before, after in tx.list_size_changes():
+            if key.startswith(TENANT_PREFIX):
+                namespace_id, _, relative = key[len(TENANT_PREFIX) :].partition("/")
+                by_namespace.setdefault(namespace_id, []).append((relative, before, after))
+        for namespace_id, changes in by_namespace.items():
+            record = self._store.get(namespace_id, tx) if namespace_id else None
+            if record is not None and not (record.tainted and CURRENT_REQUEST.get() is not None):
+                self._record_changes(tx, record, changes)
+            elif record is not None or any(after >= 0 for _, _, after in changes):
+                raise build_not_found_error()  # the deletion could miss what a late request writes
+
+    def _record_changes(self, tx: Transaction, record: NamespaceRecord, changes: list[tuple[str, int, int]]) -> None:
+        change, due, is_tenant_data = summarize_write(changes)
+        if not is_tenant_data:
+            return
+        entries = tx.at(self._entries)
+        entry = entries.get_checked(record.id, decode_entry)
+        if entry is None or record.tainted:  # built-in mounts are not counted; `close` subtracts the others
+            change = replace(change, mounts=0)
+        if not record.tainted:
+            for name in list_generation_classes(key.encode() for key, _, _ in changes):
+                self._store.create_tenant_scope(record.id).mark_changed(tx, name.decode())
+        if entry is None:
+            self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(change))
+            change = replace(change, namespaces=1)
+        else:
+            periodic_due = min(entry.periodic_due, self._now() + PERIOD_SECONDS)
+            updated = LedgerEntry(entry.usage.add(change), min(entry.leases_due, due), periodic_due, entry.writes + 1)
+            if record.limits is not None:
+                _enforce_limits(record, updated.usage, change)
+            self._put_entry(entries, record.id, entry, updated)
+        self._add_to_ancestors(entries, record, change)
+        if change.size > 0 and CURRENT_REQUEST.get() is not None:
+            CURRENT_REQUEST.set(_HAS_GROWN)
+
+    def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, change: Usage) -> None:
+        for ancestor_id in record.ancestors if change != NO_USAGE else ():
+            entry = entries.get_checked(ancestor_id, decode_entry) or LedgerEntry()
+            updated = replace(entry, usage=entry.usage.add(change))
+            ancestor = self._store.get(ancestor_id, entries)
+            if ancestor is not None and ancestor.limits is not None:
+                _enforce_limits(ancestor, updated.usage, change)
+            self._put_entry(entries, ancestor_id, entry, updated)
+
+    def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
+        entries.put_checked(namespace_id, _encode(after), decode_entry, after)
+        if before.leases_due != after.leases_due:
+            self._move_due(entries, f"{namespace_id}/{WorkKind.LEASES}", before.leases_due, after.leases_due)
+        if before.periodic_due != after.periodic_due:
+            self._move_due(entries, f"{namespace_id}/{WorkKind.PERIODIC}", before.periodic_due, after.periodic_due)
+
+    def _move_due(self, tx: Transaction, name: str, old: float, new: float) -> None:
+        if old != math.inf:
+            tx.at(self._due).delete(build_due_key(old, name))
+        if new != math.inf:
+            tx.at(self._due).put(build_due_key(new, name), b"")
+            self.on_due(new)
+
+    # --- scheduled work
+
+    def list_due(self, tx: Transaction, limit: int) -> list[DueWork]:
+        """Return the first entries of the due index in time order, including those in flight."""
+        listed = []
+        for key in tx.at(self._due).walk(limit=limit):
+            at, name = parse_due_key(key)
+            namespace_id, _, kind = name.partition("/")
+            listed.append(DueWork(at, namespace_id, WorkKind(kind), key))
+        return listed
+
+    def set_due(self, tx: Transaction, namespace_id: str, kind: WorkKind, at: float) -> None:
+        """Set when an existing namespace has work of one kind next; infinity for never."""
+        entry = self.get(namespace_id, tx)
+        updated = replace(entry, leases_due=at) if kind is WorkKind.LEASES else replace(entry, periodic_due=at)
+        if updated != entry:
+            self._put_entry(tx.at(self._entries), namespace_id, entry, updated)
+
+    def delete_due(self, tx: Transaction, work: DueWork) -> None:
+        """Delete an entry of the due index whose namespace does not exist."""
+        tx.at(self._due).delete(work.key)
+
+    def close(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Delete the entry of an emptied namespace, and subtract what is left of its usage from its ancestors."""
+        entries, entry = tx.at(self._entries), self.get(record.id, tx)
+        self._add_to_ancestors(entries, record, Usage(namespaces=-1).add(entry.usage, -1))
+        self._put_entry(entries, record.id, entry, LedgerEntry())
+        entries.delete(record.id)
+
+
+def _enforce_limits(record: NamespaceRecord, after: Usage, change: Usage) -> None:
+    """Raise TooManyRequests if the current request's change exceeds one of a namespace's limits."""
+    request = CURRENT_REQUEST.get()
+    if request is None or record.limits is None:
+        return
+    declaration = request.declaration
+    if request.operation is Operation.DELETE or (declaration and declaration.pattern.startswith(_FREEING_PATTERNS)):
+        change = replace(change, size=0)
+    if (exceeded := find_exceeded_limit(record.limits, after, change)) is not None:
+        name, limit = exceeded
+        raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}')

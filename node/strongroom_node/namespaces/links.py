@@ -1,0 +1,73 @@
+"""The only references from one namespace's components to other namespaces."""
+
+from typing import TYPE_CHECKING
+
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.components import Components
+from strongroom_node.core.wrapping import ResponseWrapper
+from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.namespaces.descendants import Descendants
+from strongroom_node.namespaces.guests import TenantACLResolver
+from strongroom_node.namespaces.pipeline import build_locked_error
+from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
+from strongroom_node.namespaces.tokens import TenantTokenStore
+from strongroom_node.policy.store import PolicyStore
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.tokens.revocation import TokenTree
+from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.view import StorageView
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+
+class NamespaceLinks:
+    """One namespace's scope, its ancestors and its descendants. No link leads to a sibling, except for unwrapping."""
+
+    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+        self._tree = tree
+        self.namespace = lineage.namespace
+        self.ancestors = {ancestor.token_home: ancestor for ancestor in lineage.chain[:-1]}
+        """From root down to the parent, by the value of `TokenEntry.namespace`."""
+        self.scope = tree.store.create_scope(self.namespace.id)
+        self.child_names = tree.store.get_child_names(self.namespace.id)
+        self.descendants = Descendants(tree, lineage)
+
+    def open_ancestor(self, ancestor: Namespace) -> Components:
+        """Return the components of one of `ancestors`."""
+        return self._tree.open(ancestor.id).parts
+
+    def list_ancestor_views(self, prefix: str) -> tuple[StorageView, ...]:
+        """Return the view of a prefix in each ancestor, starting with root."""
+        return tuple(self._tree.store.create_scope(ancestor.id).view(prefix) for ancestor in self.ancestors.values())
+
+    def create_token_store(self, index: LeaseIndex) -> TokenStore:
+        """Create the namespace's token store."""
+        arguments = self.scope, index, self._tree.node.now, self.namespace, self._open_token_tree
+        if self.namespace.is_root:
+            return TokenStore(*arguments)
+        return TenantTokenStore(*arguments, self.list_ancestor_views("token/"))
+
+    def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
+        """Create the namespace's resolver of callers."""
+        if self.namespace.is_root:
+            return ACLResolver(policies, identity, tokens)
+        return TenantACLResolver(self, policies, identity, tokens)
+
+    def find_wrapper(self, token: str) -> ResponseWrapper | None:
+        """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""
+        home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
+        if home.namespace.id == self.namespace.id or not token:
+            return None
+        if home.locked_path:
+            raise build_locked_error(home)
+        return self._tree.open(home.namespace.id).parts.wrapping
+
+    def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
+        """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""
+        tree, lineage = self._tree, self._tree.store.find_by_id(namespace_id)
+        if lineage is None or lineage.is_tainted:
+            return None
+        scope = tree.store.create_scope(namespace_id)
+        return TokenTree(scope, LeaseIndex(scope, tree.node.lease_pacer), tree.node.now, self._open_token_tree)

@@ -1,0 +1,99 @@
+"""The steps that a request passes only outside the root namespace: locks, root-only paths and rate limits."""
+
+import math
+from collections.abc import Coroutine
+from typing import Any, Final
+
+from strongroom_node.core.components import Components
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts.router import Route, Router
+from strongroom_node.core.pipeline import NamespaceBoundary, Pipeline
+from strongroom_node.core.services import NodeServices
+from strongroom_node.namespaces.store import Lineage
+from strongroom_node.namespaces.tokens import TenantTokenStore
+from strongroom_node.quotas.bucket import RateLimit
+from strongroom_node.quotas.store import QuotaRoute
+from strongroom_node.sdk.errors import NamespaceLocked, RootNamespaceOnly, TooManyRequests
+from strongroom_node.sdk.path import Handler
+from strongroom_node.sdk.request import WRITES, Request
+from strongroom_node.sdk.response import Response
+
+UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
+
+
+def build_locked_error(lineage: Lineage) -> NamespaceLocked:
+    """Return the error for a request to a locked namespace, in the words that Vault's clients match."""
+    return NamespaceLocked(
+        "API access to this namespace has been locked by an administrator - "
+        f'"{lineage.locked_path}" must be unlocked to gain access.'
+    )
+
+
+class TenantGuard:
+    """The lock and the rate limits of one namespace. The boundary updates `lineage` before each request."""
+
+    def __init__(self, node: NodeServices, lineage: Lineage) -> None:
+        self._node = node
+        self.lineage = lineage
+
+    def check_quotas(self, request: Request, route: QuotaRoute | None = None) -> None:
+        """Count a request against the namespace's rates and root's quotas. Raises TooManyRequests.
+
+        The nearest limit comes first, so that a rejected request takes nothing from a sibling's share.
+        """
+        node = self._node
+        for record in self.lineage.rate_limited:
+            rate = 0 if record.limits is None else record.limits.rate
+            decision = node.buckets.count_request(RateLimit(name=record.id, rate=rate), "namespace", node.now())
+            if not decision.allowed:
+                raise TooManyRequests(
+                    f'namespace quota exceeded: rate of "{record.path}" is {rate} requests per second',
+                    {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))},
+                    is_recorded=node.quotas.get_config().enable_rate_limit_audit_logging,
+                )
+        node.quotas.check(request, route)
+
+
+class TenantPipeline(Pipeline):
+    """The pipeline of a namespace other than root. `root_router` knows the paths that exist only there."""
+
+    def __init__(
+        self,
+        node: NodeServices,
+        parts: Components,
+        logins: LoginProcessor,
+        boundary: NamespaceBoundary,
+        guard: TenantGuard,
+        root_router: Router,
+    ) -> None:
+        super().__init__(node, parts, logins, boundary)
+        self._guard = guard
+        self._check_quotas = guard.check_quotas
+        self._root_router = root_router
+
+    def _admit(self, request: Request, route: Route | None) -> None:
+        """Reject all requests while the namespace is locked, and those for paths of the node or the cluster.
+
+        The namespace's `sys/` has no such paths in the first place; this only explains their absence.
+        """
+        lineage = self._guard.lineage
+        if lineage.locked_path and (request.path != UNLOCK_PATH or lineage.locked_path != lineage.namespace.path):
+            raise build_locked_error(lineage)
+        if route is not None and route.mount.type == "system":
+            root_route = self._root_router.find(route.mount.path)
+            matched = None if root_route is None else root_route.match(request.relative, request.operation)
+            if matched is not None and not matched[0].in_namespaces:
+                raise RootNamespaceOnly
+
+    def _run_handler(self, handler: Handler, route: Route, request: Request) -> Coroutine[Any, Any, Response | None]:
+        if route.mount.type == "cubbyhole" and request.operation in WRITES:
+            return self._write_cubbyhole(handler, route, request)
+        return super()._run_handler(handler, route, request)
+
+    async def _write_cubbyhole(self, handler: Handler, route: Route, request: Request) -> Response | None:
+        """Give a guest's cubbyhole a shadow token as its owner, with which it is deleted."""
+        entry, tokens = request.auth, self._parts.tokens
+        is_guest = entry is not None and entry.namespace != self._parts.namespace.id
+        if entry is not None and is_guest and entry.type == "service" and isinstance(tokens, TenantTokenStore):
+            await tokens.ensure_shadow(entry.key)
+        return await super()._run_handler(handler, route, request)

@@ -1,0 +1,175 @@
+"""Runs the scheduled work of all namespaces other than root, on the active node.
+
+A visit opens one namespace, does what is due, and stores when there is more. An idle namespace is never opened. Visits
+run concurrently and share the pacer of all lease work, so a tenant with many due leases takes only its turn.
+"""
+
+import asyncio
+import math
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from strongroom_node.core.periodic import PERIOD_SECONDS
+from strongroom_node.expiration.revocation import is_fatal_error
+from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
+from strongroom_node.namespaces.deletion import advance_deletion
+from strongroom_node.namespaces.ledger import DueWork, WorkKind
+from strongroom_node.namespaces.store import NamespaceRecord
+from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+VISITS_MAX: Final = 256
+"""Concurrent visits. One that waits for an unresponsive external system holds its slot for up to a minute."""
+
+STORAGE_RETRY_SECONDS: Final = 1.0
+FAILURE_RETRY_SECONDS: Final = 60.0
+
+_log = structlog.get_logger("expiration")
+
+
+class NamespaceScheduler:
+    """Starts a visit for each due entry of the ledger."""
+
+    def __init__(self, tree: "NamespaceTree") -> None:
+        self._tree, self._store, self._ledger, self._now = tree, tree.store, tree.ledger, tree.node.now
+        self._visits = BackgroundTasks()
+        self._running: set[tuple[str, WorkKind]] = set()
+        self._requested: set[str] = set()
+        self._wake = asyncio.Event()
+        self._sleeps_until = math.inf
+        self._active_since = 0.0
+        self._ledger.on_due = self._on_due
+
+    async def run(self) -> None:
+        """Run until canceled. Nothing is lost then, because the work stays due."""
+        self._active_since = self._now()
+        try:
+            while True:
+                self._wake.clear()
+                self._sleeps_until = math.inf
+                try:
+                    next_at = await self.start_due_visits()
+                except StorageError as error:
+                    _log.warning("expiration paused", error=type(error).__name__)
+                    await asyncio.sleep(STORAGE_RETRY_SECONDS)
+                    continue
+                self._sleeps_until = next_at
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(IDLE_SECONDS_MAX, next_at - self._now())):
+                        await self._wake.wait()
+        finally:
+            await self._visits.stop()
+            self._running.clear()
+
+    async def visit_all_due(self) -> None:
+        """Do all work that is due, and wait for it. Unlike this method, `run` does not wait for external systems."""
+        await self.start_due_visits()
+        while await self._visits.join():
+            await self.start_due_visits()
+
+    def request_visit(self, namespace_id: str) -> None:
+        """Visit a namespace for work that is only in its memory, such as a tidy."""
+        self._requested.add(namespace_id)
+        self._wake.set()
+
+    def _on_due(self, at: float) -> None:
+        if at < self._sleeps_until:
+            self._wake.set()
+
+    async def start_due_visits(self) -> float:
+        """Start the visits that are due, one per slot of the pacer. Return when the next one is due."""
+        if not self._store.is_in_use:
+            return math.inf
+        for namespace_id in list(self._requested):
+            if self._start_visit(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
+                self._requested.remove(namespace_id)
+        with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
+            listed = self._ledger.list_due(tx, len(self._running) + VISITS_MAX // 8)
+        for work in listed:
+            if work.at > self._now():
+                return work.at
+            if len(self._running) < VISITS_MAX and self._start_visit(work):
+                await self._tree.node.lease_pacer.wait_for_slot()
+        # The end of a visit wakes the scheduler. More may be due before that, if the list was cut short.
+        has_more = len(self._running) < VISITS_MAX and len(listed) > len(self._running)
+        return self._now() if has_more else math.inf
+
+    def _start_visit(self, work: DueWork) -> bool:
+        if (work.namespace_id, work.kind) in self._running:
+            return False
+        self._running.add((work.namespace_id, work.kind))
+        self._visits.begin(f"namespace {work.namespace_id} {work.kind}", self._run_visit(work))
+        return True
+
+    async def _run_visit(self, work: DueWork) -> None:
+        try:
+            try:
+                await self._visit(work)
+            except Exception as error:  # one namespace's failure must not affect the others
+                if is_fatal_error(error):
+                    raise
+                _log.error("work of a namespace failed", namespace=work.namespace_id, error=type(error).__name__)
+                await self._postpone(work)
+        except Exception as error:  # noqa: BLE001 -- the entry stays due
+            _log.warning("expiration paused", error=type(error).__name__)
+            await asyncio.sleep(STORAGE_RETRY_SECONDS)
+        finally:
+            self._running.discard((work.namespace_id, work.kind))
+            self._wake.set()
+
+    async def _visit(self, work: DueWork) -> None:
+        record = self._store.get(work.namespace_id)
+        if record is None:
+            await self._postpone(work)
+        elif work.kind is WorkKind.PERIODIC:
+            await self._run_periodic_work(record)
+        elif await self._process_leases(record) <= self._now():
+            await asyncio.sleep(ROUND_SECONDS)
+
+    async def _postpone(self, work: DueWork) -> None:
+        with self._store.transaction() as tx:
+            if self._store.get(work.namespace_id, tx) is not None:
+                self._ledger.set_due(tx, work.namespace_id, work.kind, self._now() + FAILURE_RETRY_SECONDS)
+            elif work.key:
+                self._ledger.delete_due(tx, work)
+        await tx.commit()
+
+    async def _process_leases(self, record: NamespaceRecord) -> float:
+        """Expire leases and run tasks, or continue the namespace's deletion. Return when more is due."""
+        with self._tree.keep_open(record.id) as runtime:
+            worker = runtime.parts.expiration
+            worker.on_became_active(self._active_since)
+            if not record.tainted:
+                await worker.run_until_idle()
+            elif await advance_deletion(self._tree, runtime.parts, record):
+                return math.inf
+        with self._store.transaction() as tx:
+            current, now = self._store.get(record.id, tx), self._now()
+            if current is None:
+                return math.inf
+            # No earlier than now, so that a namespace with more work goes to the end of the queue.
+            due = max(now, worker.find_next_due(tx, with_tasks=not current.tainted))
+            if current.tainted:
+                due = now if current != record else min(due, now + FAILURE_RETRY_SECONDS)
+            self._ledger.set_due(tx, record.id, WorkKind.LEASES, due)
+        await tx.commit()
+        return due
+
+    async def _run_periodic_work(self, record: NamespaceRecord) -> None:
+        writes, due = self._ledger.get(record.id).writes, math.inf
+        if not record.tainted:
+            with self._tree.keep_open(record.id) as runtime:
+                due = await runtime.periodic.run_hooks()
+        with self._store.transaction() as tx:
+            if self._store.get(record.id, tx) is not None:
+                next_round = self._now() + PERIOD_SECONDS
+                has_changed = self._ledger.get(record.id, tx).writes != writes
+                self._ledger.set_due(
+                    tx, record.id, WorkKind.PERIODIC, next_round if has_changed else max(due, next_round)
+                )
+        await tx.commit()

@@ -1,0 +1,235 @@
+"""The records of all namespaces, and the lookup of a namespace by path or ID without opening it.
+
+Below `namespaces/`, `id/<id>` holds the record, and `name/<parent id>/<name>` the ID. `ledger.py` has the other keys.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_suffix
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.scope import PrefixScope, Scope
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+PREFIX: Final = "namespaces/"
+
+CACHED_LOOKUPS_MAX: Final = 4096
+"""Cached lookups by path, and by ID: four for each open namespace, because absent names are cached too."""
+
+_GENERATION: Final = "records"
+
+
+class NamespaceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The limits of a namespace together with its descendants. 0 means no limit."""
+
+    max_bytes: int = 0
+    max_leases: int = 0
+    max_mounts: int = 0
+    max_namespaces: int = 0
+    rate: int = 0
+    """Requests per second on each node, from all clients together."""
+
+
+class NamespaceLock(msgspec.Struct, frozen=True):
+    """An API lock. `depth` is that of the namespace whose policy allowed it; 0 for root."""
+
+    key_hash: bytes
+    depth: int
+
+
+class NamespaceRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One namespace other than root. `ancestors` are IDs, from the top down and without root."""
+
+    id: str
+    uuid: str
+    path: str
+    ancestors: tuple[str, ...] = ()
+    custom_metadata: dict[str, str] = {}
+    lock: NamespaceLock | None = None
+    limits: NamespaceLimits | None = None
+    tainted: bool = False
+    """Whether the namespace is being deleted."""
+    is_forced: bool = False
+    """Whether the deletion abandons the leases that it cannot revoke."""
+
+    @property
+    def name(self) -> str:
+        """Return the last segment of the path."""
+        return self.path[:-1].rpartition("/")[2]
+
+    @property
+    def parent_id(self) -> str:
+        """Return the ID of the parent namespace."""
+        return self.ancestors[-1] if self.ancestors else ROOT_ID
+
+
+decode_record: Final = msgspec.msgpack.Decoder(NamespaceRecord).decode
+
+
+@dataclass(frozen=True, slots=True)
+class Lineage:
+    """A namespace with the state of it and its ancestors that each request checks."""
+
+    namespace: Namespace
+    header: str
+    """The path without its trailing slash, as in `X-Vault-Namespace`."""
+    chain: tuple[Namespace, ...]
+    """From root down to the namespace itself."""
+    has_children: bool
+    is_tainted: bool = False
+    locked_path: str = ""
+    """The path of the highest locked namespace in the chain, if any."""
+    rate_limited: tuple[NamespaceRecord, ...] = ()
+    """The namespaces in the chain that have a rate limit, from the bottom up."""
+
+
+ROOT_LINEAGE: Final = Lineage(ROOT_NAMESPACE, "", (ROOT_NAMESPACE,), has_children=True)
+
+
+def build_not_found_error() -> NotFound:
+    """Return the error for a namespace that does not exist or is being deleted."""
+    return NotFound("namespace not found")
+
+
+class NamespaceStore:
+    """Reads and writes the records. Lookups are cached until any record changes."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self._barrier = barrier
+        self._scope = PrefixScope(barrier, PREFIX)
+        self._records = self._scope.view("id/")
+        self._generation = -1
+        self._by_header: dict[str, Lineage | None] = {}
+        self._by_id: dict[str, Lineage | None] = {}
+
+    @property
+    def is_in_use(self) -> bool:
+        """Return whether the cluster has ever had a namespace."""
+        return self._scope.generation(_GENERATION) != 0
+
+    def create_scope(self, namespace_id: str) -> Scope:
+        """Return the part of the store that holds a namespace's data."""
+        return self._barrier if namespace_id == ROOT_ID else self.create_tenant_scope(namespace_id)
+
+    def create_tenant_scope(self, namespace_id: str) -> PrefixScope:
+        """Return the part of the store that holds the data of a namespace other than root."""
+        return PrefixScope(self._barrier, f"{TENANT_PREFIX}{namespace_id}/")
+
+    def get_child_names(self, parent_id: str) -> StorageView:
+        """Return the view that maps the names of a namespace's children to their IDs."""
+        return self._scope.view(f"name/{parent_id}/")
+
+    # --- records
+
+    def transaction(self) -> Transaction:
+        """Create a transaction for the methods that take one."""
+        return self._records.transaction()
+
+    def get(self, namespace_id: str, tx: Transaction | None = None) -> NamespaceRecord | None:
+        """Return a record by its ID, as applied or as a transaction sees it."""
+        return (self._records if tx is None else tx.at(self._records)).get_checked(namespace_id, decode_record)
+
+    def get_child(self, parent_id: str, name: str, tx: Transaction | None = None) -> NamespaceRecord | None:
+        """Return a child's record by its name, as applied or as a transaction sees it."""
+        if not is_valid_name(name):
+            return None
+        names = self.get_child_names(parent_id)
+        child_id = (names if tx is None else tx.at(names)).get_checked(name, bytes.decode)
+        return None if child_id is None else self.get(child_id, tx)
+
+    def put(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Store a record."""
+        tx.at(self._records).put(record.id, msgspec.msgpack.encode(record))
+        tx.at(self.get_child_names(record.parent_id)).put(record.name, record.id.encode())
+        self._scope.mark_changed(tx, _GENERATION)
+
+    def delete(self, tx: Transaction, record: NamespaceRecord) -> None:
+        """Delete a record, which frees its name."""
+        tx.at(self._records).delete(record.id)
+        tx.at(self.get_child_names(record.parent_id)).delete(record.name)
+        self._scope.mark_changed(tx, _GENERATION)
+
+    # --- lookups
+
+    def resolve(self, header: str, path: str) -> tuple[Lineage, str]:
+        """Return the namespace that a header and a path address, and the path within it. Raises NotFound.
+
+        A mount and a child namespace never share a name, so the path leads into a child whenever one matches.
+        """
+        self._drop_stale_lookups()
+        lineage = (self._by_header.get(header) or self._find_by_header(header)) if header else ROOT_LINEAGE
+        while lineage is not None and lineage.has_children:
+            name, slash, rest = path.partition("/")
+            is_candidate = slash and is_valid_name(name)
+            child = self._find_by_header(lineage.namespace.path + name) if is_candidate else None
+            if child is None:
+                break
+            lineage, path = child, rest
+        if lineage is None or lineage.is_tainted:
+            raise build_not_found_error()
+        return lineage, path
+
+    def find_by_id(self, namespace_id: str) -> Lineage | None:
+        """Return a namespace by its ID, even if it is being deleted."""
+        if namespace_id == ROOT_ID:
+            return ROOT_LINEAGE
+        self._drop_stale_lookups()
+        if namespace_id not in self._by_id:
+            record = self.get(namespace_id)
+            _cache_lookup(self._by_id, namespace_id, None if record is None else self._build_lineage(record))
+        return self._by_id[namespace_id]
+
+    def find_by_suffix(self, text: str) -> Lineage | None:
+        """Return the namespace that a token or lease ID ends in; None without a suffix, or if it serves no requests."""
+        namespace_id = parse_suffix(text)
+        lineage = self.find_by_id(namespace_id) if namespace_id else None
+        return None if lineage is None or lineage.is_tainted else lineage
+
+    def _drop_stale_lookups(self) -> None:
+        generation = self._scope.generation(_GENERATION)
+        if generation != self._generation:
+            self._generation, self._by_header, self._by_id = generation, {}, {}
+
+    def _find_by_header(self, header: str) -> Lineage | None:
+        if header in self._by_header:
+            return self._by_header[header]
+        namespace_id = ROOT_ID
+        for name in header.split("/"):
+            record = self.get_child(namespace_id, name)
+            if record is None:
+                lineage = None
+                break
+            namespace_id = record.id
+        else:
+            lineage = self.find_by_id(namespace_id)
+        if len(header) <= PATH_CHARACTERS_MAX:
+            _cache_lookup(self._by_header, header, lineage)
+        return lineage
+
+    def _build_lineage(self, record: NamespaceRecord) -> Lineage | None:
+        parent = self.find_by_id(record.parent_id)
+        if parent is None:
+            return None
+        namespace = Namespace(record.id, record.path)
+        has_rate = record.limits is not None and record.limits.rate > 0
+        return Lineage(
+            namespace,
+            header=record.path[:-1],
+            chain=(*parent.chain, namespace),
+            has_children=bool(self.get_child_names(record.id).list_page(limit=1)),
+            is_tainted=record.tainted,
+            locked_path=parent.locked_path or ("" if record.lock is None else record.path),
+            rate_limited=(record, *parent.rate_limited) if has_rate else parent.rate_limited,
+        )
+
+
+def _cache_lookup(cache: dict[str, Lineage | None], key: str, lineage: Lineage | None) -> None:
+    if len(cache) >= CACHED_LOOKUPS_MAX:
+        cache.clear()
+    cache[key] = lineage

@@ -1,0 +1,83 @@
+"""The token store of a namespace other than root, with the shadows of its ancestors' tokens.
+
+A shadow lets an ancestor's token own a child token, a lease or a cubbyhole here. It is a record under the token's own
+salted ID, which was hashed with another namespace's salt, so no client token resolves to it. It has no policies, no
+accessor and no expiry. The token's home lists it as the child `<key>.<namespace id>`, and revocation follows that link.
+"""
+
+import hmac
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from strongroom_node.expiration.index import LeaseIndex
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.record import decode_entry, encode_entry, is_alive
+from strongroom_node.tokens.revocation import OpenTree
+from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.scope import Scope
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+SHADOW: Final = "shadow"
+
+_BATCH_KEY_CONTEXT: Final = b"batch key of namespace "
+
+
+def build_link_key(key: str, namespace: Namespace) -> str:
+    """Return the key below a home's `token/` that lists a token's shadow in a namespace."""
+    return f"parent/{key}/{key}{namespace.suffix}"
+
+
+class TenantTokenStore(TokenStore):
+    """A namespace's tokens. `ancestors` are the `token/` views of its ancestors, starting with root's."""
+
+    def __init__(
+        self,
+        scope: Scope,
+        index: LeaseIndex,
+        now: Callable[[], float],
+        namespace: Namespace,
+        open_tree: OpenTree,
+        ancestors: Sequence[StorageView],
+    ) -> None:
+        super().__init__(scope, index, now, namespace, open_tree)
+        self._ancestors = ancestors
+
+    async def ensure_shadow(self, key: str) -> None:
+        """Store the shadow of an ancestor's token if it is missing. Raises PermissionDenied if the token is gone."""
+        with self._view.transaction() as tx:
+            self.require_existing(tx, key)
+        await tx.commit()
+
+    def _get_batch_key(self) -> bytes | None:
+        """Derive the key from root's, so that a rekey replaces the keys of all namespaces without opening them."""
+        root_key = self._ancestors[0].get_checked("batch-key", bytes)
+        context = _BATCH_KEY_CONTEXT + self.namespace.id.encode()
+        return None if root_key is None else hmac.digest(root_key, context, "sha256")
+
+    def _lookup_parent(self, key: str) -> TokenEntry | None:
+        for view in (self._view, *self._ancestors):
+            entry = view.get_checked("id/" + key, decode_entry)
+            if entry is not None and entry.type != SHADOW:
+                return entry if is_alive(entry, self.now()) else None
+        return None
+
+    def _claim_owner(self, tx: Transaction, key: str) -> TokenEntry | None:
+        """Return the token itself, never its shadow, and write the shadow if the token is an ancestor's.
+
+        The caller raises unless the token is still valid, which discards the shadow.
+        """
+        local = tx.get_checked("id/" + key, decode_entry)
+        if local is not None and (local.type != SHADOW or local.revoked):
+            return local
+        for view in self._ancestors:
+            home_tx = tx.at(view)
+            owner = home_tx.get_checked("id/" + key, decode_entry)
+            if owner is not None and owner.type != SHADOW:
+                if local is None:
+                    shadow = TokenEntry(key=key, type=SHADOW, path="auth/token/shadow", namespace=owner.namespace)
+                    tx.put("id/" + key, encode_entry(shadow))
+                    home_tx.put(build_link_key(key, self.namespace), b"")
+                return owner
+        return None

@@ -1,0 +1,159 @@
+"""The namespaces that a process has open: root always, and the others from their first use until they are evicted."""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Final
+
+from strongroom_node.core.components import build_components
+from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts.manager import MountManager
+from strongroom_node.core.periodic import PeriodicRunner
+from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.core.services import NodeServices
+from strongroom_node.namespaces.boundary import Boundary
+from strongroom_node.namespaces.ledger import Ledger
+from strongroom_node.namespaces.links import NamespaceLinks
+from strongroom_node.namespaces.pipeline import TenantGuard, TenantPipeline
+from strongroom_node.namespaces.scheduler import NamespaceScheduler
+from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error
+from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.errors import Sealed
+from strongroom_node.sdk.namespace import ROOT_ID
+
+OPEN_NAMESPACES_MAX: Final = 1024
+"""Idle namespaces beyond this number are closed. An open one holds about 50 KiB, and opening takes under 1 ms."""
+
+
+class NamespaceRuntime:
+    """One open namespace: its components, and the objects that work on them. It stays open while it has `users`."""
+
+    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+        node = tree.node
+        self.parts = parts = build_components(node, NamespaceLinks(tree, lineage))
+        self.moves = MountManager(parts)
+        self.logins = LoginProcessor(parts)
+        self.periodic = PeriodicRunner(parts.mounts, parts.router.get_route)
+        self.guard = None if parts.namespace.is_root else TenantGuard(node, lineage)
+        self.pipeline = (
+            Pipeline(node, parts, self.logins, tree.boundary)
+            if self.guard is None
+            else TenantPipeline(node, parts, self.logins, tree.boundary, self.guard, tree.root.parts.router)
+        )
+        self.users = 0
+        self._is_evicted = False
+
+    def release(self) -> None:
+        """End one use. The last user of an evicted namespace closes it."""
+        self.users -= 1
+        if self._is_evicted:
+            self.evict()
+
+    def evict(self) -> None:
+        """Close the engines now, and the rest once there are no users. The stores remain usable."""
+        self._is_evicted = True
+        if self.users:
+            self.parts.router.close_engines()
+        else:
+            self.parts.router.start_closing()
+            self.parts.plugins.clear()
+
+
+class NamespaceTree:
+    """All namespaces of a process. Constructing it reads nothing."""
+
+    root: NamespaceRuntime
+
+    def __init__(self, node: NodeServices) -> None:
+        self.node = node
+        self.store = NamespaceStore(node.barrier)
+        self.ledger = Ledger(node.barrier, self.store, node.now)
+        node.barrier.on_tenant_write = self.ledger.record_write
+        self.boundary = Boundary(self)
+        self.scheduler = NamespaceScheduler(self)
+        self.root = NamespaceRuntime(self, ROOT_LINEAGE)
+        self.open_max = OPEN_NAMESPACES_MAX
+        self.opened_count = 0
+        self._open: OrderedDict[str, NamespaceRuntime] = OrderedDict()
+        self._declarations: list[Callable[[NamespaceRuntime], EngineType]] = []
+        self._is_closed = False
+
+    @property
+    def open_count(self) -> int:
+        """Return the number of open namespaces other than root."""
+        return len(self._open)
+
+    def register(self, declare: Callable[[NamespaceRuntime], EngineType]) -> None:
+        """Give every namespace an engine type that works on its components. Call this before the first request."""
+        self._declarations.append(declare)
+        self.root.parts.plugins.register(declare(self.root))
+
+    def open(self, namespace_id: str) -> NamespaceRuntime:
+        """Return a namespace, opening it if necessary. Raises NotFound or Sealed.
+
+        The next call may evict it. Use `keep_open` to route or to call engines after that, or after an `await`.
+        """
+        runtime = self._open.get(namespace_id)
+        if runtime is not None:
+            self._open.move_to_end(namespace_id)
+            return runtime
+        if namespace_id == ROOT_ID:
+            return self.root
+        if self._is_closed:
+            raise Sealed
+        lineage = self.store.find_by_id(namespace_id)
+        if lineage is None:
+            raise build_not_found_error()
+        self._evict_idle()
+        runtime = self._open[namespace_id] = NamespaceRuntime(self, lineage)
+        runtime.parts.expiration.wake = partial(self.scheduler.request_visit, namespace_id)
+        for declare in self._declarations:
+            runtime.parts.plugins.register(declare(runtime))
+        self.opened_count += 1
+        return runtime
+
+    @contextmanager
+    def keep_open(self, namespace_id: str) -> Iterator[NamespaceRuntime]:
+        """Open a namespace, and protect it from eviction during the block. Raises NotFound or Sealed."""
+        runtime = self.open(namespace_id)
+        runtime.users += 1
+        try:
+            yield runtime
+        finally:
+            runtime.release()
+
+    def _evict_idle(self) -> None:
+        """Make room for one more. A namespace in use stays: a second instance would not share its locks."""
+        for _ in range(len(self._open)):
+            if len(self._open) < self.open_max:
+                return
+            namespace_id, runtime = next(iter(self._open.items()))
+            if runtime.users:
+                self._open.move_to_end(namespace_id)
+            else:
+                self.evict(namespace_id)
+
+    def evict(self, namespace_id: str) -> None:
+        """Close a namespace if it is open. Its next use opens it again."""
+        if (runtime := self._open.pop(namespace_id, None)) is not None:
+            runtime.evict()
+
+    def close_engines(self) -> None:
+        """Close all engines and all namespaces but root, after a loss of leadership or a restore."""
+        for namespace_id in list(self._open):
+            self.evict(namespace_id)
+        self.root.parts.router.close_engines()
+
+    async def close(self) -> None:
+        """Close everything, and open nothing until `reopen`. In the meantime, routing raises Sealed."""
+        self._is_closed = True
+        for runtime in self._open.values():
+            runtime.parts.router.start_closing()
+        self.close_engines()
+        await self.root.parts.router.close()
+
+    def reopen(self) -> None:
+        """Allow namespaces and engines to be opened again."""
+        self._is_closed = False
+        self.root.parts.router.reopen()

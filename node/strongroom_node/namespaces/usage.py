@@ -1,0 +1,83 @@
+"""What a write changes in a namespace's usage, and which limit it would exceed. Pure."""
+
+import math
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+import msgspec
+
+from strongroom_node.expiration.index import parse_due_key
+from strongroom_node.namespaces.store import NamespaceLimits
+from strongroom_storage.scope import CHANGE_MARKERS
+
+_LEASES: Final = "lease/id/"
+_SCHEDULES: Final = ("lease/due/", "lease/when/")
+_MOUNTS: Final = ("core/mounts/", "core/auth/")
+
+_SERVER_RECORDS: Final = (CHANGE_MARKERS, "counters/")
+"""Records that the server writes on its own. They are neither counted nor a reason for periodic work."""
+
+_UNCOUNTED: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
+"""Tokens and leases have their own limit, so that a tenant at its byte limit can still log in and revoke."""
+
+
+class Usage(msgspec.Struct, frozen=True, array_like=True):
+    """The usage of a namespace with its descendants, or a change of it. `size` is in bytes, of keys and values."""
+
+    size: int = 0
+    leases: int = 0
+    mounts: int = 0
+    namespaces: int = 0
+
+    def add(self, other: "Usage", factor: int = 1) -> "Usage":
+        """Return the sum of this usage and a multiple of another."""
+        return Usage(
+            self.size + factor * other.size,
+            self.leases + factor * other.leases,
+            self.mounts + factor * other.mounts,
+            self.namespaces + factor * other.namespaces,
+        )
+
+
+NO_USAGE: Final = Usage()
+
+
+class WriteSummary(NamedTuple):
+    """The effect of a transaction on one namespace. `due` is the earliest time of the work that it schedules."""
+
+    usage: Usage
+    due: float
+    is_tenant_data: bool
+
+
+def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
+    """Sum up written keys, relative to the namespace, with their values' sizes before and after; -1 means absent."""
+    size = leases = mounts = 0
+    due, is_tenant_data = math.inf, False
+    for key, before, after in changes:
+        if key.startswith(_SERVER_RECORDS):
+            continue
+        is_tenant_data = True
+        added = (after >= 0) - (before >= 0)
+        if not key.startswith(_UNCOUNTED):
+            size += max(after, 0) - max(before, 0) + (added and added * len(key.encode()))
+            if added and key.startswith(_MOUNTS):
+                mounts += added
+        elif key.startswith(_LEASES):
+            leases += added
+        elif after >= 0 and key.startswith(_SCHEDULES):
+            due = min(due, parse_due_key(key.split("/", 2)[2])[0])
+    return WriteSummary(Usage(size, leases, mounts), due, is_tenant_data)
+
+
+def find_exceeded_limit(limits: NamespaceLimits, after: Usage, change: Usage) -> tuple[str, int] | None:
+    """Return the name and value of a limit that a change exceeds. What does not grow may stay above its limit."""
+    for name, limit, used, added in (
+        ("max_namespaces", limits.max_namespaces, after.namespaces, change.namespaces),
+        ("max_mounts", limits.max_mounts, after.mounts, change.mounts),
+        ("max_leases", limits.max_leases, after.leases, change.leases),
+        ("max_bytes", limits.max_bytes, after.size, change.size),
+    ):
+        if added > 0 and 0 < limit < used:
+            return name, limit
+    return None

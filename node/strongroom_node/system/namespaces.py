@@ -1,0 +1,209 @@
+"""`sys/namespaces`: create, list, lock and delete the namespaces below the request's."""
+
+from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.namespaces.acl import find_granting_depth
+from strongroom_node.namespaces.names import validate_name
+from strongroom_node.namespaces.store import NamespaceRecord
+from strongroom_node.namespaces.visibility import list_accessible_paths
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text
+from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.system.self_service import deny_request
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+METADATA_KEYS_MAX: Final = 64
+METADATA_KEY_BYTES_MAX: Final = 128
+METADATA_VALUE_BYTES_MAX: Final = 512
+"""The limits of a KV secret's custom metadata."""
+
+
+def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict[str, Any]:
+    data: dict[str, Any] = {
+        "custom_metadata": record.custom_metadata,
+        "id": record.id,
+        "locked": record.lock is not None,
+        "path": record.path,
+        "tainted": record.tainted,
+        "uuid": record.uuid,
+    }
+    if record.tainted:
+        data["leases_left"] = engine.parts.descendants.get_usage(record).leases
+    return data
+
+
+async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
+    """Return a child namespace."""
+    record = engine.parts.descendants.get_child(request.get("path"))
+    return None if record is None else Response(data=_describe_namespace(engine, record))
+
+
+async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
+    """Create a child namespace, or replace its metadata."""
+    metadata = _validate_metadata(request.get("custom_metadata", {}))
+    record = await engine.parts.descendants.create_or_update(request.get("path"), metadata)
+    return Response(data=_describe_namespace(engine, record))
+
+
+async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
+    """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
+    name, descendants = request.get("path"), engine.parts.descendants
+    if descendants.get_child(name) is None:
+        raise NotFound("requested namespace does not exist")
+    is_cleared = request.data.get("custom_metadata", {}) is None
+
+    def merge(record: NamespaceRecord) -> NamespaceRecord:
+        merged = {} if is_cleared else {**record.custom_metadata, **request.get("custom_metadata", {})}
+        metadata = _validate_metadata({key: value for key, value in merged.items() if value is not None})
+        return replace(record, custom_metadata=metadata)
+
+    return Response(data=_describe_namespace(engine, await descendants.change(name, merge)))
+
+
+def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
+    if len(metadata) > METADATA_KEYS_MAX:
+        raise BadRequest(f"custom_metadata has at most {METADATA_KEYS_MAX} keys")
+    for key, value in metadata.items():
+        if not isinstance(value, str):
+            raise BadRequest("custom_metadata values must be strings")
+        if not 0 < len(key.encode()) <= METADATA_KEY_BYTES_MAX or len(value.encode()) > METADATA_VALUE_BYTES_MAX:
+            raise BadRequest(
+                f"a custom_metadata key has 1 to {METADATA_KEY_BYTES_MAX} bytes, "
+                f"and a value at most {METADATA_VALUE_BYTES_MAX}"
+            )
+    return metadata
+
+
+async def delete_namespace(engine: "SystemEngine", request: Request) -> Response:
+    """Start deleting a child namespace with all its data, and revoke its leases."""
+    name, force = request.get("path"), request.get("force", False)
+    if "/" in name:
+        validate_name(name)
+    depth = _require_granting_depth(engine, request, needs_sudo=force)
+    if not await engine.parts.descendants.delete(name, depth, force=force):
+        return Response(warnings=["requested namespace does not exist"])
+    return Response(data={"status": "in-progress"})
+
+
+async def list_children(engine: "SystemEngine", request: Request) -> Response | None:
+    """List the child namespaces."""
+    after = request.page[0].removesuffix("/")
+    return await _list_records(engine, request, engine.parts.descendants.iter_children(after))
+
+
+async def scan_descendants(engine: "SystemEngine", request: Request) -> Response | None:
+    """List all descendants, each before its own children."""
+    after = (engine.parts.namespace.path + request.page[0]).removesuffix("/").split("/")
+    records = engine.parts.descendants.iter_descendants()
+    return await _list_records(engine, request, (each async for each in records if each.path[:-1].split("/") > after))
+
+
+async def _list_records(
+    engine: "SystemEngine", request: Request, records: AsyncIterator[NamespaceRecord]
+) -> Response | None:
+    key_info: dict[str, Any] = {}
+    async for record in records:
+        key_info[record.path.removeprefix(engine.parts.namespace.path)] = _describe_namespace(engine, record)
+        if len(key_info) == request.page[1]:
+            break
+    return listing(list(key_info), key_info)
+
+
+async def list_accessible(engine: "SystemEngine", request: Request) -> Response:
+    """List the descendants in which the caller has a permission."""
+    if request.auth is None:
+        raise PermissionDenied
+    return Response(data={"keys": await list_accessible_paths(engine.parts, request.auth, request.identity_policies)})
+
+
+async def lock_namespace(engine: "SystemEngine", request: Request) -> Response:
+    """Lock the API of the request's namespace or of a descendant, and return the unlock key."""
+    depth = _require_granting_depth(engine, request, needs_sudo=False)
+    return Response(data={"unlock_key": await engine.parts.descendants.lock(request.get("path", ""), depth)})
+
+
+async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
+    """Unlock the API of the request's namespace or of a descendant."""
+    sudo_depth = _find_granting_depth(engine, request, needs_sudo=True)
+    await engine.parts.descendants.unlock(request.get("path", ""), request.get("unlock_key", ""), sudo_depth)
+
+
+def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:
+    if request.auth is None:
+        return None
+    acl = engine.parts.acl_resolver.get_acl(request.auth, request.identity_policies)
+    spelling = engine.parts.router.find_spelling(request.path)
+    if spelling is not None:
+        acl, request = acl.with_spelling(spelling), replace(request, path=spelling.one(request.path))
+    return find_granting_depth(acl, request, needs_sudo=needs_sudo)
+
+
+def _require_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int:
+    depth = _find_granting_depth(engine, request, needs_sudo=needs_sudo)
+    if depth is None:
+        raise deny_request(request)
+    return depth
+
+
+_TARGET: Final[dict[str, Field]] = {"path": MountPath("Path of a descendant namespace.")}
+_UNLOCK_KEY: Final[dict[str, Field]] = {"unlock_key": Text("The key that locking returned.", secret=True)}
+_NAMESPACE: Final[dict[str, Field]] = {
+    "id": Text("ID of the namespace, which its tokens and leases end in."),
+    "uuid": Text("Unique ID of the namespace."),
+    "path": Text("Path from the root namespace."),
+    "custom_metadata": Map("Metadata of the namespace."),
+    "locked": Bool("Whether the namespace itself is locked."),
+    "tainted": Bool("Whether the namespace is being deleted."),
+    "leases_left": Int("During deletion, the number of leases that are not revoked yet."),
+}
+_LOCK_HELP: Final = "Reject all requests to a namespace and its descendants."
+_UNLOCK_HELP: Final = "Unlock a namespace with its key, or with sudo."
+
+PATHS: Final = allow_in_namespaces(
+    Path(
+        "namespaces",
+        fields=PAGE_FIELDS,
+        list=list_children,
+        scan=scan_descendants,
+        help="List the child namespaces, or scan all descendants.",
+    ),
+    Path("namespaces/api-lock/lock", update=lock_namespace, answer=_UNLOCK_KEY, help=_LOCK_HELP),
+    Path(
+        "namespaces/api-lock/lock/{path+}", fields=_TARGET, update=lock_namespace, answer=_UNLOCK_KEY, help=_LOCK_HELP
+    ),
+    Path("namespaces/api-lock/unlock", fields=_UNLOCK_KEY, update=unlock_namespace, help=_UNLOCK_HELP),
+    Path(
+        "namespaces/api-lock/unlock/{path+}",
+        fields={**_TARGET, **_UNLOCK_KEY},
+        update=unlock_namespace,
+        help=_UNLOCK_HELP,
+    ),
+    Path(
+        "namespaces/{path+}",
+        fields={
+            "path": MountPath("Name of the child namespace."),
+            "custom_metadata": Map("Metadata of the namespace: strings by name."),
+            "force": Bool("For a deletion: abandon the leases that cannot be revoked. Needs sudo.", query=True),
+        },
+        read=read_namespace,
+        update=write_namespace,
+        patch=patch_namespace,
+        delete=delete_namespace,
+        answer=_NAMESPACE,
+        help="Create, read, change or delete a child namespace.",
+    ),
+    Path(
+        "internal/ui/namespaces",
+        read=list_accessible,
+        any_token=True,
+        answer={"keys": StringList("Paths of the namespaces, relative to the request's.")},
+        help="List the namespaces in which the caller has a permission.",
+    ),
+)

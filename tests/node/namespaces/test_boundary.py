@@ -1,0 +1,138 @@
+"""Which namespace handles a request, and which tokens are valid there."""
+
+import msgspec
+import pytest
+from support.namespaces import ask_in, create_token, list_keys
+
+from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, RootNamespaceOnly
+from strongroom_node.system.paths import PATHS
+
+READ = '{ capabilities = ["read"] }'
+
+
+def get_owner(response) -> str:
+    return msgspec.json.decode(response.data["owner"])
+
+
+@pytest.mark.parametrize(("header", "path"), [("a/c", "kv/x"), ("a", "c/kv/x"), ("", "a/c/kv/x")])
+async def test_header_and_path_address_the_same_namespace(node, header, path):
+    assert get_owner(await ask_in(node, header, "read", path)) == "a/c/"
+
+
+async def test_an_unknown_namespace_is_not_found(node):
+    for header in ("d", "A", "a/d", "root/a", "a//c", "a/../b", "kv", "a/\x00", "x" * 5000):
+        with pytest.raises(NotFound, match="namespace not found"):
+            await ask_in(node, header, "read", "kv/x")
+
+
+async def test_a_token_is_valid_in_its_home_and_below_only(node):
+    for kind in ("service", "batch"):
+        token = await create_token(node, "a/", type=kind)
+        assert token.endswith("." + node.ids["a"])
+        for prefix in ("a/", "a/c/"):
+            assert get_owner(await node.ask("read", f"{prefix}kv/x", token)) == prefix
+        for prefix in ("", "b/"):
+            error = await node.refusal("read", f"{prefix}kv/x", token)
+            assert isinstance(error, PermissionDenied)
+            assert not isinstance(error, InvalidToken), "an agent would log in again"
+        bare = token.rpartition(".")[0]
+        for prefix, forged in (("", bare), ("a/", bare), ("b/", f"{bare}.{node.ids['b']}")):
+            assert isinstance(await node.refusal("read", f"{prefix}kv/x", forged), PermissionDenied)
+
+
+async def test_policies_are_those_of_the_home_with_paths_relative_to_it(node):
+    token = await create_token(node, "a/", f'path "c/kv/x" {READ}', "reader")
+    await node.ask("update", "a/c/sys/policies/acl/reader", policy='path "*" { capabilities = ["update"] }')
+    assert get_owner(await ask_in(node, "a/c", "read", "kv/x", token)) == "a/c/"
+    assert isinstance(await node.refusal("update", "a/c/kv/x", token, owner="me"), PermissionDenied)
+    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+    for prefix, path in (("a/", "c/kv/x"), ("a/c/", "kv/x")):
+        listed = await node.ask("update", f"{prefix}sys/capabilities-self", token, paths=[path])
+        assert listed.data["capabilities"] == ["read"]
+    assert (await node.ask("update", "sys/capabilities", token=token, paths=["a/c/kv/x", "c/kv/x"])).data == {
+        "a/c/kv/x": ["read"],
+        "c/kv/x": ["deny"],
+    }
+    assert (await node.ask("read", "a/sys/internal/ui/mounts/c/kv/x", token)).data["path"] == "c/kv/"
+    assert "a/c/kv/x" in (await node.ask("read", "a/c/sys/internal/ui/resultant-acl", token)).data["exact_paths"]
+
+
+async def test_a_denial_covers_every_spelling_in_a_descendant(node):
+    rules = f'path "a/c/sys/policies/acl/*" {READ} path "a/c/sys/policies/acl/Default" {{ capabilities = ["deny"] }}'
+    token = await create_token(node, "", rules)
+    assert isinstance(await node.refusal("read", "a/c/sys/policies/acl/DEFAULT", token), PermissionDenied)
+    assert isinstance(await node.refusal("read", "a/c/sys/policies/acl/other", token), NotFound)
+
+
+async def test_requests_in_a_descendant_count_against_the_uses_of_a_token(node):
+    token = await create_token(node, "a/", num_uses=2)
+    for _ in range(2):
+        await node.ask("read", "a/c/kv/x", token)
+    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+    assert not list_keys(node, f"ns/{node.ids['a']}/token/accessor")
+
+
+async def test_requests_about_the_caller_go_to_its_home(node):
+    token = await create_token(node, "a/", f'path "kv/x" {READ}')
+    for prefix in ("", "a/", "a/c/", "b/"):
+        data = (await node.ask("read", f"{prefix}auth/token/lookup-self", token)).data
+        assert (data["namespace_path"], data["accessor"][-6:]) == ("a/", node.ids["a"])
+    assert "namespace_path" not in (await node.ask("read", "a/auth/token/lookup-self")).data
+    await node.ask("update", "auth/token/revoke-self", token)
+    assert isinstance(await node.refusal("read", "a/kv/x", token), PermissionDenied)
+
+
+async def test_a_named_token_or_lease_is_authorized_in_its_own_namespace(node):
+    admin, outsider = await create_token(node, "a/"), await create_token(node, "b/")
+    root_only = await create_token(node, "", 'path "sys/*" { capabilities = ["update"] }')
+    lease_id = (await node.ask("read", "a/c/accounts/creds", admin)).secret.lease_id
+    assert lease_id.endswith("." + node.ids["a/c"])
+    for prefix, token in (("b/", outsider), ("", root_only)):
+        for path, data in (("sys/leases/revoke", {"lease_id": lease_id}), (f"sys/leases/revoke/{lease_id}", {})):
+            assert isinstance(await node.refusal("update", prefix + path, token, **data), PermissionDenied)
+    assert isinstance(await node.refusal("update", "b/auth/token/revoke", outsider, token=admin), PermissionDenied)
+    await node.ask("update", "b/auth/token/revoke", outsider, token=root_only)
+    assert (await node.ask("update", "a/auth/token/lookup", token=root_only)).data["id"] == root_only
+    assert (await node.ask("update", "sys/leases/renew", lease_id=lease_id)).secret.lease_id == lease_id
+    await node.ask("update", f"a/sys/leases/revoke/{lease_id}", admin)
+    assert not node.accounts.existing
+
+
+async def test_an_accessor_never_leads_into_another_namespace(node):
+    accessor = (await node.ask("update", "a/auth/token/create")).auth.accessor
+    for prefix in ("", "b/", "a/c/"):
+        error = await node.refusal("update", f"{prefix}auth/token/lookup-accessor", accessor=accessor)
+        assert "invalid accessor" in error.messages[0]
+
+
+async def test_a_wrapping_token_can_be_unwrapped_from_any_namespace(node):
+    outsider = await create_token(node, "b/", f'path "kv/x" {READ}')
+    for prefix in ("", "a/c/"):
+        first, second = [(await node.ask("read", f"{prefix}kv/x", wrap=60)).wrap_info.token for _ in range(2)]
+        expected = f'"owner":"{prefix}"'.encode()
+        assert expected in (await node.ask("update", "b/sys/wrapping/unwrap", first)).raw.body
+        assert (await node.ask("update", "a/sys/wrapping/lookup", "", token=second)).data["creation_path"] == "kv/x"
+        third = (await node.ask("update", "b/sys/wrapping/rewrap", token=second)).wrap_info.token
+        assert expected in (await node.ask("update", "sys/wrapping/unwrap", outsider, token=third)).raw.body
+        for used in (first, second, third):
+            assert isinstance(await node.refusal("update", "sys/wrapping/unwrap", used), BadRequest)
+
+
+async def test_paths_of_the_node_exist_only_in_root(node):
+    for path in PATHS:
+        if not path.in_namespaces:
+            filled = path.pattern.replace("{", "").replace("+}", "").replace("*}", "").replace("}", "")
+            error = await node.refusal(next(iter(path.handlers)).value, f"a/sys/{filled}")
+            assert isinstance(error, RootNamespaceOnly), path.pattern
+
+
+async def test_a_tenant_has_no_reference_to_the_node(node):
+    with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
+        engine = runtime.parts.router.find("sys/").engine
+        assert all(path.in_namespaces for path in runtime.parts.router.find("sys/").table.paths)
+        for owner, name in ((engine, "core"), (engine.parts, "barrier"), (engine.parts, "settings")):
+            with pytest.raises(RootNamespaceOnly):
+                getattr(owner, name)
+        for outside in ("root", node.ids["b"]):
+            with pytest.raises(NotFound), runtime.parts.descendants.keep_open(outside):
+                pass

@@ -1,0 +1,104 @@
+"""Deleting a namespace leaves no account and no key, and resumes wherever it was interrupted."""
+
+import asyncio
+
+import pytest
+from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+
+from strongroom_node.namespaces import deletion, descendants
+from strongroom_node.sdk.errors import NotFound, PermissionDenied
+
+
+@pytest.fixture(autouse=True)
+def _no_waiting(monkeypatch):
+    monkeypatch.setattr(descendants, "DELETION_WAIT_SECONDS", 0)
+
+
+async def fill(node) -> str:
+    admin, token = await create_token(node, "a/"), await create_token(node, "a/c/")
+    for owner in ("root", admin, token):
+        await node.ask("read", "a/c/accounts/creds", owner)
+        await node.ask("update", "a/c/cubbyhole/note", owner, text="x")
+    return token
+
+
+def list_traces(node) -> list[str]:
+    return [key for key in list_keys(node) if node.ids["a/c"] in key or key.endswith(f"{node.ids['a']}/c")]
+
+
+async def test_a_deletion_leaves_nothing_and_frees_the_name(node):
+    token = await fill(node)
+    assert "containing child namespaces" in (await node.refusal("delete", "sys/namespaces/a")).messages[0]
+    assert (await node.ask("delete", "a/sys/namespaces/c")).data == {"status": "in-progress"}
+    await run_due_work(node)
+    assert not node.accounts.existing
+    assert list_traces(node) == []
+    usage = (await node.ask("read", "a/sys/usage/namespace")).data
+    assert (usage["namespaces"], usage["mounts"], usage["leases"]) == (0, 2, 1)
+    assert (await node.ask("delete", "a/sys/namespaces/c")).warnings
+    assert await create_namespaces(node, "a/c") != [node.ids["a/c"]]
+    assert isinstance(await node.refusal("read", "a/c/sys/mounts", token), PermissionDenied)
+    assert isinstance(await node.refusal("read", "a/c/kv/x"), NotFound)
+
+
+@pytest.mark.integration
+async def test_a_deletion_waits_for_an_unreachable_system(node):
+    token = await fill(node)
+    node.accounts.is_down = True
+    await node.ask("delete", "a/sys/namespaces/c")
+    await run_due_work(node)
+    state = (await node.ask("read", "a/sys/namespaces/c")).data
+    assert (state["tainted"], state["leases_left"]) == (True, 3)
+    assert (await node.refusal("read", "a/c/kv/x")).messages == ("namespace not found",)
+    assert isinstance(await node.refusal("read", "auth/token/lookup-self", token), PermissionDenied)
+    assert "being deleted" in (await node.refusal("update", "a/sys/namespaces/c")).messages[0]
+    node.accounts.is_down = False
+    await run_due_work(node, 61)
+    assert not node.accounts.existing
+    assert list_traces(node) == []
+
+
+@pytest.mark.integration
+async def test_a_forced_deletion_needs_sudo_and_abandons_the_leases(node):
+    await fill(node)
+    node.accounts.is_down = True
+    without_sudo = await create_token(node, "a/", 'path "sys/namespaces/*" { capabilities = ["delete"] }', "delete")
+    assert isinstance(await node.refusal("delete", "a/sys/namespaces/c", without_sudo, force=True), PermissionDenied)
+    await node.ask("delete", "a/sys/namespaces/c", without_sudo)
+    await run_due_work(node)
+    await node.ask("delete", "a/sys/namespaces/c", force=True)
+    await run_due_work(node)
+    assert len(node.accounts.existing) == 3
+    assert list_traces(node) == []
+
+
+@pytest.mark.integration
+async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, monkeypatch):
+    monkeypatch.setattr(deletion, "BATCH_KEYS", 4)
+    await fill(node)
+    await node.core._stop_duties()
+    await node.ask("delete", "a/sys/namespaces/c")
+    ledger, has_written, failovers = node.core.namespaces.ledger, asyncio.Event(), 0
+    node.core.store.barrier.on_tenant_write = lambda tx: (ledger.record_write(tx), has_written.set())
+    async with asyncio.timeout(60):
+        while list_traces(node):
+            has_written.clear()
+            leader = asyncio.create_task(node.core.namespaces.scheduler.run())
+            while not has_written.is_set() and list_traces(node):
+                await asyncio.sleep(0)
+            leader.cancel()
+            await asyncio.gather(leader, return_exceptions=True)
+            node.core.namespaces.close_engines()
+            await node.ask("update", "kv/x", owner="")  # commits behind all earlier writes
+            node.time, failovers = node.time + 70, failovers + 1
+    assert not node.accounts.existing
+    assert failovers > 5
+
+
+async def test_a_request_in_flight_cannot_write_into_a_deleted_namespace(node):
+    with node.core.namespaces.keep_open(node.ids["b"]) as runtime:
+        await node.ask("delete", "sys/namespaces/b")
+        await run_due_work(node)
+        with pytest.raises(NotFound):
+            await runtime.parts.policies.write("late", 'path "x" { capabilities = ["read"] }')
+    assert not list_keys(node, f"ns/{node.ids['b']}")

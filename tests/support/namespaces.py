@@ -1,0 +1,79 @@
+"""Namespaces on an in-process node: creating them, their administrators, and an engine with external accounts."""
+
+from dataclasses import dataclass, field
+
+from strongroom_node.sdk.engine import Engine, EngineType, SecretType
+from strongroom_node.sdk.errors import SystemUnreachable
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response, Secret
+
+EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }'
+
+
+async def create_namespaces(node, *paths: str) -> list[str]:
+    """Create namespaces such as `a` and `a/c`, parents first, and return their IDs."""
+    ids = []
+    for path in paths:
+        parent, slash, name = path.rpartition("/")
+        ids.append((await node.ask("update", f"{parent}{slash}sys/namespaces/{name}")).data["id"])
+    return ids
+
+
+async def create_token(node, prefix: str, rules: str = EVERYTHING, name: str = "admin", **wishes) -> str:
+    """Return a token of the namespace at `prefix` (`a/`, or "" for root) with a policy and `default`."""
+    await node.ask("update", f"{prefix}sys/policies/acl/{name}", policy=rules)
+    return (await node.ask("update", f"{prefix}auth/token/create", policies=[name], **wishes)).auth.client_token
+
+
+async def ask_in(node, header: str, operation: str, path: str, token: str = "root", /, **data):
+    """Send a request with a namespace header."""
+    request = Request(Operation(operation), path, data, "r", token, "127.0.0.1", namespace=header)
+    return await node.core.traffic.handle(request)
+
+
+async def run_due_work(node, seconds: float = 0.0) -> None:
+    """Advance the clock, and do all work that is due in namespaces other than root."""
+    node.time += seconds
+    await node.core.namespaces.scheduler.visit_all_due()
+
+
+def list_keys(node, prefix: str = "") -> list[str]:
+    """Return the store's keys below a prefix."""
+    return node.core.store.barrier.whole.walk(prefix)
+
+
+@dataclass
+class Accounts:
+    """An external system, and the engine type `accounts` whose `creds` creates an account in it."""
+
+    existing: set[str] = field(default_factory=set)
+    is_down: bool = False
+
+    def install(self, node) -> "Accounts":
+        kind = EngineType(
+            name="accounts",
+            summary="Creates accounts.",
+            make=Engine,
+            paths=(Path("creds", read=self._create, where=Where.ACTIVE),),
+            secrets=(SecretType("account", revoke=self._revoke, renew=self._renew),),
+        )
+        node.core.namespaces.register(lambda _runtime: kind)
+        return self
+
+    async def _create(self, engine, request):
+        secret = Secret("account", ttl=600, renewable=True)
+        intent = engine.system.intend(request, secret)
+        secret.internal = {"name": intent.lease_id}
+        await intent.begin()
+        await intent.check()
+        self.existing.add(intent.lease_id)
+        return await intent.settle({})
+
+    async def _renew(self, _engine, _request):
+        return Response(secret=Secret("account", ttl=600, renewable=True))
+
+    async def _revoke(self, _engine, request):
+        if self.is_down:
+            raise SystemUnreachable("the accounts are unreachable")
+        self.existing.discard(request.secret_data["name"])
