@@ -29,7 +29,7 @@ def reduce_policy(policy: Policy, query: Query) -> Policy:
 
 
 def _can_match(rule: PathRule, query: Query) -> bool:
-    """Return whether a rule matches for some identity. A template stands for part of a segment, or for all of it."""
+    """Return whether a rule matches for some identity. A template can fill part of a segment, or all of it."""
     pattern, path = rule.path, query.canonicalize(query.path)
     if rule.is_templated:
         first, *rest = pattern.split("{{")

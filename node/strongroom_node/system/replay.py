@@ -317,7 +317,7 @@ PATHS: Final = (
         "policies/try",
         fields={
             "proposed_policies": Map(
-                "Policy texts by name. An empty text stands for deleting the policy.",
+                "Policy texts by name. An empty text means deleting the policy.",
                 required=True,
                 max_items=PROPOSED_POLICIES_MAX,
                 max_length=BULK_LENGTH_MAX,

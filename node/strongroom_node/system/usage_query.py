@@ -103,7 +103,7 @@ class UsageQuery:
         return {"id": caller.owner.id, **description}
 
     def describe_counter(self, counter: Counter) -> dict[str, Any]:
-        """Format a visible counter. A path that ends with `*` stands for several."""
+        """Format a visible counter. A path that ends with `*` is a prefix."""
         key, total = counter
         return {
             "caller": self.describe_caller(key.caller),

@@ -45,7 +45,7 @@ class _LastRead(msgspec.Struct, array_like=True):
 _decode: Final = msgspec.msgpack.Decoder(_LastRead).decode
 
 OVERFLOW: Final = SecretID("", "")
-"""Stands for the reads whose paths were dropped because a limit was reached."""
+"""Represents the reads whose paths were dropped because a limit was reached."""
 
 
 class LastReads:

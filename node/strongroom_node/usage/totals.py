@@ -17,7 +17,7 @@ LOGIN: Final = "login"
 """The pseudo-operation that counts the tokens that logins issued."""
 
 WATCH: Final = "watch"
-"""The pseudo-operation that counts the watches of a KV path. It stands for a read, or for a list of a folder."""
+"""The pseudo-operation that counts the watches of a KV path. Policies treat a watch as a read."""
 
 CHUNK_COUNTERS_MAX: Final = 1000
 """Counters per record or message, which take about 2 ms to encode or to merge."""
@@ -48,7 +48,7 @@ ANONYMOUS: Final = Caller()
 
 
 class PathKind(IntEnum):
-    """What the path of a counter stands for."""
+    """How the path of a counter relates to the paths of its requests."""
 
     EXACT = 0
     PREFIX = 1
