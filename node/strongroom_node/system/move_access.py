@@ -64,8 +64,10 @@ class MoveAuthorizer:
         if at_target is None or not at_target.bits & capability.REQUIRED[operation]:
             return
         at_source = acl.find_permission(operation, source_path)
-        if at_source is at_target:
-            return
+        if at_source is at_target:  # but the policies of another namespace may add to this rule
+            is_gain = self._caller.is_allowed(operation, target_path)
+            if not is_gain or self._caller.is_allowed(operation, source_path):
+                return
         if at_source is None or not at_source.bits & capability.REQUIRED[operation]:
             raise self._caller.deny(f'the token has "{operation}" on {target_path}, but not on {source_path}')
         if at_source.is_constrained(operation):
