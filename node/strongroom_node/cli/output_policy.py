@@ -46,6 +46,7 @@ SUDO: Final = (
     "sys/plugins/catalog/{}",
     "sys/plugins/catalog/{}/{}",
     "sys/plugins/reload/backend",
+    "sys/policies/try",
     "sys/raw",
     "sys/raw/{*}",
     "sys/remount",
@@ -63,6 +64,12 @@ SUDO: Final = (
     "sys/storage/raft/snapshot-auto/status/{}",
     "sys/trash/mounts/{*}",
     "sys/undo/snapshot",
+    "sys/usage/callers",
+    "sys/usage/counters",
+    "sys/usage/denials",
+    "sys/usage/growth",
+    "sys/usage/stale",
+    "sys/who",
 )
 
 

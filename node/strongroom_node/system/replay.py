@@ -45,7 +45,17 @@ from strongroom_node.system.explain import (
 from strongroom_node.system.search import RESULTS_MAX, parse_limit
 from strongroom_node.system.usage_query import PERIOD_ANSWER, UsageQuery, declare_since, iter_in_slices, load_caller_acl
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
-from strongroom_node.usage.totals import ANONYMOUS, WATCH, Caller, Counter, CounterKey, CounterTable, PathKind, Total
+from strongroom_node.usage.totals import (
+    ANONYMOUS,
+    GUEST,
+    WATCH,
+    Caller,
+    Counter,
+    CounterKey,
+    CounterTable,
+    PathKind,
+    Total,
+)
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -190,13 +200,21 @@ class _Trial:
     def _assess(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
         if key.kind is not PathKind.EXACT:
             if key.path not in self._is_prefix_split:
-                self._is_prefix_split[key.path] = any(distinguishes_below(p, key.path) for p in self._changed_patterns)
+                self._is_prefix_split[key.path] = self._is_split_by_changes(key.path)
             if self._is_prefix_split[key.path]:
                 return Effect.UNKNOWN
         target = _route_counter(self._engine, key)
         if target.declaration is not None and not target.declaration.needs_policy:
             return assess_denial_change(before, after, key.path) if key.path in DENIABLE_PATHS else None
         return assess_change(before, after, target.query, was_allowed=key.is_allowed)
+
+    def _is_split_by_changes(self, prefix: str) -> bool:
+        """Return whether a changed rule matches only some paths with a prefix. "" means outside of all mounts."""
+        mount_paths = () if prefix else tuple(self._engine.parts.mounts.all())
+        return any(
+            distinguishes_below(pattern, prefix) and not pattern.startswith(mount_paths)
+            for pattern in self._changed_patterns
+        )
 
     async def describe_change(self, effect: Effect, counter: Counter) -> dict[str, Any]:
         """Format a change, with the proposed rule that decides."""
@@ -228,6 +246,8 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_hold(key.caller, proposed))
     if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
+    if any(key.caller == GUEST for key in counters):
+        query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
     trial = _Trial(query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after))
     await trial.run(counters, are_given=are_given)
     changes = []
@@ -281,6 +301,18 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
     return explanation
 
 
+async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
+    if key.caller == GUEST:
+        summary = "The token's policies belong to an ancestor namespace."
+    elif key.caller != ANONYMOUS and not key.path:
+        summary = "The path was not recorded: it is in a child namespace, or no mount serves it."
+    else:
+        explanation = await _explain_counter(engine, compiler, key)
+        decision = {"allowed": explanation.is_allowed, "reason": explanation.reason.value}
+        return {**decision, "summary": summarize(explanation), "suggested_rule": explanation.suggested_rule}
+    return {"allowed": False, "reason": "unknown", "summary": summary, "suggested_rule": ""}
+
+
 async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     """Explain the most frequent denials of a period, under the current policies."""
     query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
@@ -299,16 +331,7 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     compiler, denials = _PolicyCompiler(engine, {}), []
     for counter in heapq.nlargest(limit, frequent, key=lambda counter: counter[1].requests):
         await engine.scans.wait_for_turn()
-        explanation = await _explain_counter(engine, compiler, counter[0])
-        denials.append(
-            {
-                **query.describe_counter(counter),
-                "allowed": explanation.is_allowed,
-                "reason": explanation.reason.value,
-                "summary": summarize(explanation),
-                "suggested_rule": explanation.suggested_rule,
-            }
-        )
+        denials.append(query.describe_counter(counter) | await _describe_denial(engine, compiler, counter[0]))
     return query.respond(totals=totals, denials=denials)
 
 

@@ -10,11 +10,13 @@ from typing import Final, NamedTuple
 import msgspec
 
 from strongroom_node.expiration.owners import derive_owner, describe_origin
+from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.usage.totals import (
     ANONYMOUS,
     CHUNK_COUNTERS_MAX,
+    GUEST,
     LOGIN,
     WATCH,
     Caller,
@@ -148,14 +150,14 @@ class RequestCounter:
     def count_watch(self, entry: TokenEntry, path: str) -> None:
         """Count a permitted watch of a KV path."""
         if self._process.is_enabled:
-            self._process.increment(self._get_token_counts(entry), (path, WATCH, True, _EXACT))
+            self._process.increment(self._select_counts(entry, WATCH, is_allowed=True), (path, WATCH, True, _EXACT))
 
     def _count_uncached(self, request: Request) -> None:
         declaration, entry = request.declaration, request.auth
         if entry is None or (declaration is not None and declaration.unauthenticated):
             entry, counts = None, self._process.get_counts(self._namespace_id, ANONYMOUS)
         else:
-            counts = self._get_token_counts(entry)
+            counts = self._select_counts(entry, request.operation, is_allowed=request.is_allowed)
         if entry is not None and declaration is not None and not declaration.opaque:
             path, kind = request.path, _EXACT
         else:  # a mistyped path may contain a credential, and anonymous callers must not be able to fill the table
@@ -163,6 +165,18 @@ class RequestCounter:
             if declaration is not None:
                 path += declaration.pattern.partition("{")[0]
         self._process.increment(counts, (path, request.operation, request.is_allowed, kind))
+
+    def _select_counts(self, entry: TokenEntry, operation: str, *, is_allowed: bool | None) -> _Counts:
+        """Return the counts for a token's request. A guest's request is also counted in its home, without the path.
+
+        The home needs it to assess its own policies, and must keep none of a tenant's names after that is deleted.
+        """
+        home_id, process = entry.namespace or ROOT_ID, self._process
+        if home_id == self._namespace_id:
+            return self._get_token_counts(entry)
+        home_counts = process.get_counts(home_id, _build_caller(entry, ()))
+        process.increment(home_counts, ("", operation, is_allowed, PathKind.PREFIX))
+        return process.get_counts(self._namespace_id, GUEST)
 
     def _get_token_counts(self, entry: TokenEntry) -> _Counts:
         cached = self._by_token.get(id(entry))
@@ -178,5 +192,9 @@ class RequestCounter:
             mount_paths = self._list_mounts()
         except StorageError:  # the node was sealed during the request, whose result must not be replaced by this error
             mount_paths = ()
-        caller = Caller(*derive_owner(describe_origin(entry), mount_paths), entry.policies)
-        return caller if len(msgspec.msgpack.encode(caller)) <= CALLER_BYTES_MAX else ANONYMOUS
+        return _build_caller(entry, mount_paths)
+
+
+def _build_caller(entry: TokenEntry, mount_paths: Container[str]) -> Caller:
+    caller = Caller(*derive_owner(describe_origin(entry), mount_paths), entry.policies)
+    return caller if len(msgspec.msgpack.encode(caller)) <= CALLER_BYTES_MAX else ANONYMOUS

@@ -46,6 +46,9 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 
 ANONYMOUS: Final = Caller()
 
+GUEST: Final = Caller(label="token of an ancestor namespace")
+"""A tenant must not learn an ancestor's roles or policies, whose names would also mean something else to it."""
+
 
 class PathKind(IntEnum):
     """How the path of a counter relates to the paths of its requests."""

@@ -65,17 +65,6 @@ async def test_a_full_table_counts_by_mount(node, monkeypatch):
     assert counts.total() == 11
 
 
-async def test_a_token_that_is_used_in_two_namespaces_is_counted_in_each(node):
-    parts = node.core.parts
-    entry, tenant = parts.tokens.lookup("root"), counting.RequestCounter(parts.usage.process, "abc123", dict)
-    for counter in (parts.usage.requests, tenant, tenant):
-        counter.count_watch(entry, "kv/x")
-    drained = {
-        namespace: total.requests for namespace, (key, total) in parts.usage.process.drain() if key.path == "kv/x"
-    }
-    assert drained == {"root": 1, "abc123": 2}
-
-
 async def test_an_idle_node_writes_nothing(node):
     await node.core.usage.flush()
     await node.core.usage.maintain_namespaces()

@@ -1,0 +1,81 @@
+"""A namespace's usage tools see only that namespace, and its counters go with it."""
+
+import pytest
+from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.node import running_node
+from support.usage import pass_time, rule, send
+
+from strongroom_node.usage.rollup import DAY
+
+READ = rule("kv/*", "read")
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        running.ids = await create_namespaces(running, "a", "b")
+        for name in "ab":
+            await running.ask("update", f"{name}/sys/mounts/kv", type="kv")
+            await running.ask("update", f"{name}/kv/of-{name}", value="x")
+        yield running
+
+
+async def collect_reports(node, prefix, token, path):
+    names = ("callers", "growth", "stale", "denials")
+    reports = {name: await node.ask("read", f"{prefix}sys/usage/{name}", token) for name in names}
+    reports["who"] = await node.ask("update", f"{prefix}sys/who", token, path=path)
+    reports["try"] = await node.ask("update", f"{prefix}sys/policies/try", token, proposed_policies={"app": ""})
+    return reports
+
+
+async def test_a_tenant_sees_its_own_requests_and_no_name_of_another_namespace(node):
+    own = await create_token(node, "a/", READ, "app", display_name="own")
+    sibling = await create_token(node, "b/", READ, "app", display_name="marked")
+    guest = await create_token(node, "", rule("a/kv/*", "read"), "app", display_name="marked")
+    for operation in ("read", "delete"):
+        await send(node, operation, "a/kv/of-a", own)
+        await send(node, operation, "a/kv/of-a", guest)
+        await send(node, operation, "b/kv/of-b", sibling)
+        await send(node, operation, "secret/data/marked", guest)
+    reports = await collect_reports(node, "a/", await create_token(node, "a/"), "kv/of-a")
+    text = repr([report.data for report in reports.values()])
+    assert not any(name in text for name in ("marked", "of-b", "secret/", "[root]"))
+    assert {caller["name"]: caller["requests"] for caller in reports["who"].data["callers"]} == {
+        "auth/token/ token-own [app, default]": 1,
+        "token of an ancestor namespace": 1,
+    }
+    assert [(change["path"], change["requests"]) for change in reports["try"].data["changes"]] == [("kv/of-a", 1)]
+    assert "ancestor namespaces" in reports["try"].warnings[-1]
+    assert {denial["reason"] for denial in reports["denials"].data["denials"]} == {"missing_capability", "unknown"}
+    assert reports["stale"].data["results"] == []
+
+
+async def test_a_change_that_reaches_into_a_child_is_not_reported_as_safe(node):
+    text = rule("a/kv/*", "read")
+    await send(node, "read", "a/kv/of-a", await create_token(node, "", text, "app"))
+    for proposal, effects in ((rule("a/kv/other", "read"), ["unknown"]), (text + rule("secret/*", "read"), [])):
+        data = (await node.ask("update", "sys/policies/try", proposed_policies={"app": proposal})).data
+        assert [change["effect"] for change in data["changes"]] == effects
+
+
+async def test_deleting_a_namespace_leaves_none_of_its_counters_or_names(node):
+    await node.ask("read", "a/kv/of-a")
+    await pass_time(node, DAY)
+    assert list_keys(node, f"ns/{node.ids[0]}/counters/reads/")
+    await node.ask("read", "a/kv/of-a")  # still in memory at the deletion
+    await node.ask("delete", "sys/namespaces/a")
+    await run_due_work(node)
+    await pass_time(node, DAY)
+    assert list_keys(node, f"ns/{node.ids[0]}/") == []
+    assert "of-a" not in repr((await node.core.parts.usage.counters.load(0, iter)).totals)
+
+
+async def test_counting_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_one(node):
+    await pass_time(node, 0)
+    await run_due_work(node, DAY)
+    idle, due = list_keys(node, f"ns/{node.ids[1]}/"), list_keys(node, "namespaces/due/")
+    await node.ask("read", "a/kv/of-a")
+    opened = node.core.namespaces.opened_count
+    await pass_time(node, 40 * DAY)
+    assert node.core.namespaces.opened_count == opened
+    assert (list_keys(node, f"ns/{node.ids[1]}/"), list_keys(node, "namespaces/due/")) == (idle, due)
