@@ -26,6 +26,7 @@ from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.replication.log_matching import Corrections
 from strongroom_cluster.raft.restore.quorum_recovery import QuorumRecovery
 from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
 
 TIMINGS = RaftTimings(tick_seconds=0.025)
 NEVER = 1e9
@@ -741,7 +742,7 @@ class World:
                 if node.name in leader.core.configuration.members:
                     raise Violation(f"{node.name} is a member and takes itself for removed")
         for index, stage in self.restored.items():
-            if self._applied.get(index, (0, b""))[1] != bytes([wire.KIND_RESTORE]) + stage:
+            if self._applied.get(index, (0, b""))[1] != bytes([KIND_RESTORE]) + stage:
                 raise Violation(f"the acknowledged restore at {index} is lost")
         if leader.machine.registers != self._replayed():
             raise Violation(f"{leader.name} has {leader.machine.registers}, and the log says {self._replayed()}")
@@ -769,9 +770,9 @@ class World:
         """The registers as the entries that were applied make them, one after another."""
         registers: dict[str, tuple[int, int]] = {}
         for index, (_, data) in sorted(self._applied.items()):
-            if data[0] == wire.KIND_COMMAND:
+            if data[0] == KIND_COMMAND:
                 register, value = msgpack.unpackb(data[1:])
                 registers[register] = (value, index)
-            elif data[0] == wire.KIND_RESTORE:
+            elif data[0] == KIND_RESTORE:
                 registers = {name: (value, index) for name, value in self._archives[data[1:]].items()}
         return registers
