@@ -8,8 +8,7 @@ from typing import Any, Final
 
 import aiomysql
 import structlog
-from pymysql.constants import CLIENT
-from pymysql.err import Error, OperationalError
+from pymysql.err import Error
 
 from strongroom_node.engines.database.plugins.connection_url import parse_mysql_dsn
 from strongroom_node.engines.database.plugins.port import (
@@ -29,6 +28,7 @@ from strongroom_node.engines.database.plugins.tls import build_client_context
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
+from strongroom_storage.mysql_driver import GuardedConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _UNREACHABLE: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
@@ -38,9 +38,7 @@ _ACCESS_DENIED: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
 _USER_LIMITS: Final = frozenset({1203, 1226})
 _NO_SUCH_SESSION: Final = 1094
-_NO_TLS: Final = 2026
 
-_CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 _IDLE_TIMEOUT_SECONDS: Final = 600
 """Idle timeout, so that the server closes the session if this node dies."""
 
@@ -56,33 +54,6 @@ _log = structlog.get_logger("database")
 class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
     async def _show_warnings(self, conn: Any) -> None:
         """Skip the server's warnings, which the driver would print. They may quote a password."""
-
-
-class _Connection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
-    """A connection that enforces required TLS; the driver would fall back to plaintext if the server lacks TLS."""
-
-    needs_tls = False
-    server_name = ""
-    _host: str
-
-    async def open(self) -> None:
-        """Connect and log in."""
-        try:
-            await self._connect()
-        except BaseException:
-            self.close()
-            raise
-
-    async def _request_authentication(self) -> None:
-        if self.needs_tls and not self.server_capabilities & CLIENT.SSL:
-            raise OperationalError(_NO_TLS, "the connection requires TLS, but the server has no TLS")
-        self._host = self.server_name or self._host  # after connecting, the driver uses the host only for TLS
-        await super()._request_authentication()
-
-    async def _process_auth(self, plugin_name: bytes, auth_packet: Any) -> Any:
-        if plugin_name in _CLEARTEXT and not self._secure:
-            raise OperationalError(_NO_TLS, "the server requests the password in plaintext: use TLS")
-        return await super()._process_auth(plugin_name, auth_packet)
 
 
 class MySQLSession:
@@ -315,7 +286,7 @@ class MySQL:
         """Log in to the first reachable host."""
         mode, tls = _resolve_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
-            connection = _Connection(
+            connection = GuardedConnection(
                 host=host,
                 port=port,
                 unix_socket=host if host.startswith("/") else None,
