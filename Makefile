@@ -209,7 +209,7 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 	@PYTHONPATH=tests $(BIN)/python -m drills $(ARGS)
 
 .PHONY: drill-command
-drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft and on PostgreSQL
+drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
 	@$(BIN)/pytest -m slow -rs -k "$(DRILL_TESTS)" $(ARGS) tests/node/system/test_drill.py
 
 .PHONY: import-full

@@ -205,7 +205,10 @@ def build_storage_sections() -> Iterator[str]:
     yield '## `storage "postgresql"`'
     yield "[PostgreSQL storage](../operations/postgresql-storage.md) gives the defaults; some settings have no effect."
     yield format_readers(storage._PARAMETERS["postgresql"])
-    yield '`ha_storage "consul"` needs this storage. It accepts the settings of `service_registration "consul"`.'
+    yield '## `storage "mysql"`'
+    yield "[MySQL storage](../operations/mysql-storage.md) gives the defaults; some settings have no effect."
+    yield format_readers(storage._PARAMETERS["mysql"])
+    yield '`ha_storage "consul"` needs one of these two. It accepts the settings of `service_registration "consul"`.'
     yield '## `storage "file"` and `storage "inmem"`'
     yield "`file` requires `path`. `inmem` has no settings and loses all data when the server stops."
 

@@ -24,7 +24,7 @@ settings.register_profile("default", deadline=None, suppress_health_check=[Healt
 settings.register_profile("quick", settings.get_profile("default"), max_examples=10)
 settings.load_profile("default")
 
-SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "mariadb"})
+SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "mariadb", "database_server"})
 
 
 # Servers of tests are one process each, but for those that are about workers (`support.working`).
@@ -119,6 +119,12 @@ def _no_real_clouds() -> Iterator[None]:
         for name, value in build_google_environment(address).items():
             patch.setenv(name, value)
         yield
+
+
+@pytest.fixture(params=["postgres", "mariadb"])
+def database_server(request: pytest.FixtureRequest) -> Postgres | MariaDB:
+    """The shared server of each database storage in turn."""
+    return request.getfixturevalue(request.param)
 
 
 @pytest.fixture(autouse=True)

@@ -32,6 +32,7 @@ def service(name, file="postgresql"):
 CONFIGURATIONS = {
     "compose/raft": (COMPOSE / "config/node.hcl").read_text,
     "compose/postgresql": lambda: service("one")["environment"]["VAULT_LOCAL_CONFIG"],
+    "compose/mysql": lambda: service("one", "mysql")["environment"]["VAULT_LOCAL_CONFIG"],
     "helm/raft": lambda: helm("raft"),
     "helm/postgresql": lambda: helm("postgresql"),
 }
@@ -44,10 +45,10 @@ def test_a_configuration_has_nothing_without_meaning(name):
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
     loaded = merge_sources([source], {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
-    assert loaded.config.telemetry.disable_hostname or name == "compose/postgresql"
+    assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
 
 
-@pytest.mark.parametrize("name", ["raft", "postgresql"])
+@pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
 def test_compose_files_name_what_there_is(name):
     whole = read(f"compose/{name}.yml")
     for each in whole["services"].values():
@@ -67,7 +68,7 @@ def takes(command, **environment):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["raft", "postgresql"])
+@pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
 def test_compose_takes_its_files(name):
     found = package("docker-compose")
     modules = {"PYTHONPATH": str(found.path("/usr/lib/python3/dist-packages"))}

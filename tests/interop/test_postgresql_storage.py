@@ -8,14 +8,14 @@ from unittest.mock import patch
 import pytest
 from cluster.database.conftest import harness  # noqa: F401
 from cluster.database.test_appends import *
+from cluster.database.test_format import *
 from cluster.database.test_restore import *
 from cluster.database.test_snapshots import *
 from cluster.database.test_store import *
-from cluster.postgresql.conftest import database  # noqa: F401
+from cluster.postgresql.conftest import database_server  # noqa: F401
 from cluster.postgresql.test_database import *
-from cluster.postgresql.test_schema import test_tables_are_made_once_by_nodes_that_start_together  # noqa: F401
 from deploy.test_postgresql import test_a_server_needs_no_other_rights  # noqa: F401
-from node.storages.test_postgresql import test_three_nodes_over_one_database  # noqa: F401
+from node.storages.test_database import test_three_nodes_over_one_database  # noqa: F401
 from support.postgres import Postgres, running_postgres
 
 pytestmark = pytest.mark.interop

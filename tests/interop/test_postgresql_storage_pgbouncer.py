@@ -9,17 +9,16 @@ import asyncpg
 import pytest
 from cluster.database.conftest import DatabaseHarness, harness
 from cluster.database.test_appends import *  # noqa: F403
+from cluster.database.test_format import *  # noqa: F403
 from cluster.database.test_restore import *  # noqa: F403
 from cluster.database.test_snapshots import *  # noqa: F403
 from cluster.database.test_store import *  # noqa: F403
-from cluster.postgresql.conftest import database
+from cluster.postgresql.conftest import database_server
 from cluster.postgresql.test_database import (
-    own_harness,
-    test_a_format_is_in_force_once_every_node_reads_it,
     test_an_answer_with_a_warning_counts_as_none,
     test_no_function_or_operator_of_another_user_is_called,
 )
-from node.storages.test_postgresql import test_three_nodes_over_one_database
+from node.storages.test_database import test_three_nodes_over_one_database
 from support.pgbouncer import PgBouncer, running_pgbouncer
 from support.postgres import Postgres, running_postgres
 

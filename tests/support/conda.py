@@ -15,6 +15,7 @@ ENVIRONMENTS = {
     "vault": ("vault=2.0.1", "terraform=1.15.5", "terraform-provider-vault=5.9.0"),
     "services": ("kubernetes-server=1.34", "etcd", "consul"),
     "mysql": ("mysql-server=9",),
+    "mysql-8": ("mysql-server=8.0",),
     "redis": ("redis-server=8",),
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),

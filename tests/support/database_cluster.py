@@ -1,19 +1,20 @@
-"""Several real server processes over one PostgreSQL, configured as operators' guides print it."""
+"""Several real server processes over one database, configured as operators' guides print it."""
 
+import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
 from support.cluster import STATIC_SEAL, Cluster, Node
+from support.mariadb import running_mariadb
+from support.mysql import running_mysql
+from support.mysql_server import MySQLServer, parse_storage_url
+from support.postgres import Postgres, running_postgres
 
 CONFIGURATION = """
-storage "postgresql" {{
-  connection_url = "{url}"
-  table          = "{table}"
-  max_parallel   = 128
-}}
+storage {storage}
 listener "tcp" {{
   address         = "{host}:{port}"
   cluster_address = "{host}:{cluster_port}"
@@ -24,6 +25,36 @@ cluster_addr  = "https://{host}:{cluster_port}"
 disable_mlock = true
 {seal}
 """
+
+DATABASES = ("postgresql", "mysql", "mariadb")
+
+
+def running_database(name: str, *, is_durable: bool = False) -> AbstractContextManager[Postgres | MySQLServer]:
+    """Run one of `DATABASES`. No commit is lost if it is killed; with `is_durable`, it also syncs each one.
+
+    As by default, MySQL has a binary log and MariaDB has none.
+    """
+    if name == "postgresql":
+        return running_postgres(fsync="on" if is_durable else "off")
+    options = ["--innodb-flush-log-at-trx-commit=1", "--innodb-buffer-pool-size=128M"]
+    if name == "mariadb":
+        return running_mariadb(*options, "--innodb-log-file-size=96M")
+    durable = ["--innodb-flush-method=fsync", "--innodb-doublewrite=ON"] if is_durable else []
+    return running_mysql(*options, *durable, "--innodb-redo-log-capacity=100M", "--log-bin=binlog")
+
+
+def build_storage_settings(url: str, table: str) -> tuple[str, dict[str, Any]]:
+    """Return the storage type and settings for the `url` of a test server."""
+    if url.startswith("mysql:"):
+        return "mysql", {**parse_storage_url(url), "table": table}
+    return "postgresql", {"connection_url": url, "table": table, "max_parallel": 128}
+
+
+def format_stanza(url: str, table: str, **more: str) -> str:
+    """Return the label and body of a storage stanza."""
+    kind, settings = build_storage_settings(url, table)
+    lines = "".join(f"  {name} = {json.dumps(value)}\n" for name, value in (settings | more).items())
+    return f'"{kind}" {{\n{lines}}}'
 
 
 class DatabaseCluster(Cluster):
@@ -45,8 +76,7 @@ class DatabaseCluster(Cluster):
     def configuration(self, node: Node, *, joins: bool = True) -> str:
         node.environment.setdefault("STATE_DIRECTORY", str(node.folder / "data"))
         return CONFIGURATION.format(
-            url=self.url,
-            table=self.table,
+            storage=format_stanza(self.url, self.table),
             host=node.host,
             port=node.port,
             cluster_port=node.cluster_port,

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE, DatabaseServer, folder, run
+from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE, folder, run
 from support.debian import Package, package
+from support.mysql_server import MySQLServer
 
 SYSTEM_TABLES = ("mysql_system_tables.sql", "mysql_performance_tables.sql", "mysql_system_tables_data.sql")
 ACCOUNTS = f"""
@@ -19,12 +20,13 @@ GRANT ALL ON *.* TO '{ADMIN}'@'%' WITH GRANT OPTION;
 """
 
 
-class MariaDB(DatabaseServer):
+class MariaDB(MySQLServer):
     """One MariaDB."""
 
     def command(self) -> list[str | Path]:
         network = [f"--port={self.port}", "--bind-address=127.0.0.1", f"--socket={self.home}/socket"]
-        return [*options(self._server, self.home), *network, f"--pid-file={self.home}/pid", "--skip-name-resolve"]
+        network += [f"--pid-file={self.home}/pid", "--skip-name-resolve"]
+        return [*options(self._server, self.home), *network, *self.options]
 
     def is_ready(self, pid: int) -> bool:
         """It writes its PID file then."""
@@ -52,13 +54,13 @@ def options(server: Package, home: Path) -> list[str | Path]:
 
 
 @contextmanager
-def running_mariadb() -> Iterator[MariaDB]:
+def running_mariadb(*more_options: str) -> Iterator[MariaDB]:
     """A server with the administrator `vaultadmin` and the database `app`. Skips the test where none can be had."""
     server = package("mariadb")
     home = folder("mariadb-")
     try:
         run(["cp", "--archive", "--reflink=auto", _prepared(server), home / "data"])
-        made = MariaDB(server, home)
+        made = MariaDB(server, home, more_options)
         made.start()
         try:
             yield made

@@ -1,13 +1,16 @@
 """A real MySQL server from conda-forge on loopback, for tests marked `interop`."""
 
+import atexit
+import functools
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from support.conda import find_program
-from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE, DatabaseServer, folder, run
+from support.database_server import ADMIN, ADMIN_PASSWORD, DATABASE, folder, run
 from support.debian import Package
+from support.mysql_server import MySQLServer
 
 ACCOUNTS = f"""
 CREATE DATABASE {DATABASE};
@@ -16,15 +19,15 @@ GRANT ALL ON *.* TO '{ADMIN}'@'%' WITH GRANT OPTION;
 """
 
 
-class MySQL(DatabaseServer):
+class MySQL(MySQLServer):
     """One MySQL, with the self-signed certificate that it generates."""
 
     def command(self) -> list[str | Path]:
         network = [f"--port={self.port}", "--bind-address=127.0.0.1", f"--socket={self.home}/socket", "--mysqlx=OFF"]
-        return [*_options(self._server, self.home), *network, "--skip-name-resolve"]
+        return [*_options(self._server, self.home), *network, "--skip-name-resolve", *self.options]
 
     def is_ready(self, pid: int) -> bool:
-        return f"port: {self.port}" in self.log.rpartition(f"starting as process {pid}")[2]
+        return f"port: {self.port}" in self.log.partition(f"starting as process {pid}\n")[2]
 
 
 def _options(server: Package, home: Path) -> list[str | Path]:
@@ -43,14 +46,13 @@ def _options(server: Package, home: Path) -> list[str | Path]:
 
 
 @contextmanager
-def running_mysql() -> Iterator[MySQL]:
-    """Run a server with the administrator `vaultadmin` and the database `app`."""
-    package = Package(Path("/"), find_program("mysql", "mysqld"))
+def running_mysql(*options: str, environment: str = "mysql") -> Iterator[MySQL]:
+    """Run a server with the administrator `vaultadmin` and the database `app`, from a conda `environment`."""
+    package, data = _prepare_data(environment)
     home = folder("mysql-")
     try:
-        (home / "accounts.sql").write_text(ACCOUNTS)
-        run([*_options(package, home), "--initialize-insecure", f"--init-file={home}/accounts.sql"])
-        server = MySQL(package, home)
+        run(["cp", "--archive", "--reflink=auto", data, home / "data"])
+        server = MySQL(package, home, options)
         server.start()
         try:
             yield server
@@ -58,3 +60,15 @@ def running_mysql() -> Iterator[MySQL]:
             server.crash()  # its data is deleted anyway
     finally:
         shutil.rmtree(home)
+
+
+@functools.cache
+def _prepare_data(environment: str) -> tuple[Package, Path]:
+    """Return the server and a data directory to copy. Initializing one takes seconds."""
+    package = Package(Path("/"), find_program(environment, "mysqld"))
+    home = folder("mysql-")
+    atexit.register(shutil.rmtree, home, ignore_errors=True)
+    (home / "accounts.sql").write_text(ACCOUNTS)
+    run([*_options(package, home), "--initialize-insecure", f"--init-file={home}/accounts.sql"])
+    (home / "data" / "auto.cnf").unlink()  # each copy needs its own server UUID to replicate
+    return package, home / "data"

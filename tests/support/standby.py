@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from uuid import uuid4
 
 import asyncpg
 from support.database_server import ADMIN, ADMIN_PASSWORD, folder, run
@@ -59,3 +60,13 @@ async def _ask(server: Postgres, texts: tuple[str, ...]) -> None:
             await connection.execute(text)
     finally:
         connection.terminate()
+
+
+async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
+    """Create a database, run a script in it, and return its name."""
+    name = f"db_{uuid4().hex}"
+    ask(server, f"CREATE DATABASE {name}")
+    connection = await asyncpg.connect(server.url, database=name)
+    await connection.execute(script)
+    await connection.close()
+    return name

@@ -10,7 +10,7 @@ from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import with_environment
 from strongroom_node.config.sources import read_variable
-from strongroom_node.config.storage import RaftConfig, StorageConfig, parse_retry_join
+from strongroom_node.config.storage import DATABASE_LOGINS, RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
 
 _SCALARS: Final = {
@@ -74,9 +74,9 @@ def parse_value(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
 
 
 def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
-    if storage.type == "postgresql":
-        url = read_variable(environ, "PG_CONNECTION_URL")
-        return storage if url is None else replace(storage, settings={**storage.settings, "connection_url": url[1]})
+    for name, variable_name in DATABASE_LOGINS.get(storage.type, {}).items():
+        if variable := read_variable(environ, variable_name):
+            storage = replace(storage, settings={**storage.settings, name: variable[1]})
     if storage.raft is None:
         return storage
     changes: dict[str, Any] = {}

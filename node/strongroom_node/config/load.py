@@ -17,7 +17,7 @@ from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCol
 from strongroom_node.config.schema import LEASE_TTL_SECONDS, SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
-from strongroom_node.config.storage import StorageConfig, decode_storage
+from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_login
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 from strongroom_node.storages import registry as storages
@@ -269,7 +269,5 @@ def _check_storage(storage: StorageConfig) -> None:
         raise ConfigInvalid(f"{_format_location(storage.place)}{reason}; there are {known}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.place)}'path' must be set")
-    if storage.type == "postgresql" and not storage.settings.get("connection_url"):
-        raise ConfigInvalid(
-            f"{_format_location(storage.place)}'connection_url' must be set, here or as VAULT_PG_CONNECTION_URL"
-        )
+    if missing := describe_missing_login(storage):
+        raise ConfigInvalid(f"{_format_location(storage.place)}{missing}")

@@ -1,4 +1,4 @@
-"""The default local directory of a node whose `storage "postgresql"` has no `path`."""
+"""The default local directory of a node whose database storage has no `path`."""
 
 import fcntl
 import hashlib
@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.config.storage import DATABASE_LOGINS
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
 from strongroom_storage.files import replace_file
 
@@ -21,7 +22,7 @@ _LOCK_FILE: Final = "postgresql/lock"
 def with_default_copy_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
     """Return the configuration with the default `path` filled in. Nothing is created."""
     storage = config.storage
-    if storage is None or storage.type != "postgresql" or "path" in storage.settings:
+    if storage is None or storage.type not in DATABASE_LOGINS or "path" in storage.settings:
         return config
     settings = {**storage.settings, "path": str(_choose_directory(config, environ))}
     return replace(config, storage=replace(storage, settings=settings))
@@ -40,6 +41,8 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
         return _CONTAINER_FOLDER
     legacy, node = _locate_legacy_directory(), _compute_node_fingerprint(config)
     own = legacy.with_name(f"{legacy.name}-{node}")
+    if config.storage is None or config.storage.type != "postgresql":
+        return own
     # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
     return legacy if not own.exists() and _is_available(legacy, node) else own
 
@@ -56,6 +59,7 @@ def _compute_node_fingerprint(config: ServerConfig) -> str:
     except ConninfoInvalid:  # opening the storage reports it
         parameters = {}
     database = [parameters.get(name, "") for name in ("host", "port", "dbname", "service")]
+    database += [settings[name] for name in ("address", "database") if name in settings]
     listener = next((each.address for each in config.listeners if each.type == "tcp"), "")
     return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
 

@@ -8,6 +8,7 @@ from strongroom_node.config import availability
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
+from strongroom_node.config.storage import DATABASE_LOGINS, StorageConfig
 from strongroom_storage.seal.shares import KEY_BYTES
 
 _LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
@@ -19,6 +20,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
         *_report_ignored_top_level(config, locations),
         *_report_ignored_in_stanzas(config),
         *_report_risky_settings(config, locations),
+        *_report_mysql_settings(config.storage),
     ]
 
 
@@ -35,8 +37,8 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
 
 def _provides_ha_lock(config: ServerConfig) -> bool:
     """Return whether `ha_storage` provides the HA lock. With other storage types, the nodes elect a leader directly."""
-    kinds = [stanza.type for stanza in (config.storage, config.ha_storage) if stanza is not None]
-    return kinds == ["postgresql", "consul"]
+    storage, lock = config.storage, config.ha_storage
+    return storage is not None and lock is not None and storage.type in DATABASE_LOGINS and lock.type == "consul"
 
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
@@ -78,6 +80,22 @@ def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceL
             yield ConfigNotice(
                 f"tls_min_version of the listener on {listener.address} allows versions known to be weak"
             )
+
+
+def _report_mysql_settings(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
+    if storage is None or storage.type != "mysql":
+        return
+    settings, place = storage.settings, storage.place
+    for name in availability.MYSQL_IGNORED:
+        if name in settings:
+            yield ConfigNotice(f'{name} of storage "mysql" has no effect in this version', place)
+    if settings.get("ha_enabled") is False:
+        yield ConfigNotice('ha_enabled of storage "mysql" has no effect: the nodes always elect a leader', place)
+    if not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):
+        yield ConfigNotice(
+            'storage "mysql" connects without TLS: set tls_ca_file, or plaintext_connection_allowed to accept that',
+            place,
+        )
 
 
 def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:

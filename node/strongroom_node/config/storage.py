@@ -80,6 +80,29 @@ _POSTGRESQL: Final = {
     "max_connect_retries": values.read_integer,
     "upsert_function": values.read_string,
 }
+_MYSQL: Final = {
+    "path": values.read_string,
+    "node_id": values.read_string,
+    "address": values.read_string,
+    "database": values.read_string,
+    "table": values.read_string,
+    "username": values.read_string,
+    "password": values.read_string,
+    "tls_ca_file": values.read_string,
+    "plaintext_connection_allowed": values.read_boolean,
+    "max_connect_retries": values.read_integer,
+    "max_connection_lifetime": values.read_integer,
+    "max_idle_connections": values.read_integer,
+    "max_parallel": values.read_integer,
+    "ha_enabled": values.read_boolean,
+    "lock_table": values.read_string,
+}
+DATABASE_LOGINS: Final = {
+    "mysql": {"username": "MYSQL_USERNAME", "password": "MYSQL_PASSWORD"},
+    "postgresql": {"connection_url": "PG_CONNECTION_URL"},
+}
+"""The storages that are a database, with their required settings and the variables that override those."""
+
 CONSUL: Final = {
     "address": values.read_string,
     "path": values.read_string,
@@ -104,6 +127,7 @@ CONSUL: Final = {
 _PARAMETERS: Final[Mapping[str, Mapping[str, Callable[[str, Value], Any]]]] = {
     "inmem": {},
     "file": {"path": values.read_string},
+    "mysql": _MYSQL,
     "postgresql": _POSTGRESQL,
     "consul": CONSUL,
 }
@@ -142,6 +166,14 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         known = {item.name: values.read_any for item in body.items}
     readers = {**common, **{key: (key, read) for key, read in known.items()}}
     return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, place)
+
+
+def describe_missing_login(storage: StorageConfig) -> str:
+    """Name a setting that a database storage requires and lacks, or return an empty string."""
+    for name, variable in DATABASE_LOGINS.get(storage.type, {}).items():
+        if not storage.settings.get(name):
+            return f"'{name}' must be set, here or as VAULT_{variable}"
+    return ""
 
 
 def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:

@@ -19,7 +19,7 @@ COOLDOWN_SECONDS: Final = 60.0
 SILENCE_SECONDS_MIN: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
 SILENCE_SECONDS_DEFAULT: Final = 5
-"""Longer than PostgreSQL storage's lease (3 s), so that the default causes a failover on both storages."""
+"""Longer than the lease of a database storage (3 s), so that the default causes a failover on every storage."""
 
 DrillKind = Literal["step-down", "silence"]
 DrillState = Literal["running", "completed", "aborted"]

@@ -11,7 +11,7 @@ from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.sources import read_sources
-from strongroom_node.config.storage import StorageConfig, decode_storage
+from strongroom_node.config.storage import DATABASE_LOGINS, StorageConfig, decode_storage, describe_missing_login
 from strongroom_node.hcl import HCLError
 from strongroom_node.storages.transfers import TRANSFERS
 from strongroom_storage.errors import StorageError
@@ -62,6 +62,8 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
         raise ConfigInvalid(f'{name} "{found.type}" is not available; there are {", ".join(sorted(TRANSFERS))}')
     if found.type in {"file", "raft"} and not found.path:
         raise ConfigInvalid(f"{name} has no path")
-    if not found.settings.get("connection_url"):
+    if found.type not in DATABASE_LOGINS or describe_missing_login(found):  # two databases need two logins
         found = apply_environment(ServerConfig(storage=found), environ).storage or found
+    if missing := describe_missing_login(found):
+        raise ConfigInvalid(f"{name}: {missing}")
     return found.type, ServerConfig(storage=found, listeners=(_LISTENER,), cluster_addr=cluster_addr)

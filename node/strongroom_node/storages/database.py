@@ -92,7 +92,9 @@ def create_private_directory(directory: Path) -> None:
     directory.mkdir(mode=0o700, exist_ok=True)
     status = directory.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o022:
-        raise ConfigInvalid(f"{directory} is not this user's alone; set the storage's `path` to a private directory")
+        raise ConfigInvalid(
+            f"{directory} is not this user's alone; set `path` to a private directory in the storage stanza"
+        )
 
 
 def _build_settings(config: ServerConfig, dialect: DatabaseDialect, kept_id: str) -> DatabaseSettings:

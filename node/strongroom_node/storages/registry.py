@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 BUILTIN: Final = {
     "file": "strongroom_node.storages.local",
     "inmem": "strongroom_node.storages.local",
+    "mysql": "strongroom_node.storages.mysql",
     "postgresql": "strongroom_node.storages.postgresql",
     "raft": "strongroom_node.storages.raft",
 }

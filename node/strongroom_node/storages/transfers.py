@@ -108,6 +108,7 @@ _DATABASE: Final = StorageTransfer(
 
 TRANSFERS: Final = {
     "file": StorageTransfer(_open_file_state, _import_into_file_storage),
+    "mysql": _DATABASE,
     "postgresql": _DATABASE,
     "raft": StorageTransfer(_open_raft_state, _import_into_raft),
 }

@@ -30,7 +30,7 @@ _MOUNT = {"type": "kv", "description": "temporary mount of a failover drill; rem
 
 def _require_drills(engine: "SystemEngine") -> Drills:
     if engine.core.drills is None:
-        raise BadRequest('a drill needs a cluster with storage "raft" or "postgresql"; this server runs alone')
+        raise BadRequest('a drill needs a cluster with storage "raft", "postgresql" or "mysql"; this server runs alone')
     return engine.core.drills
 
 

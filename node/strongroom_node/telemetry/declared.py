@@ -129,6 +129,7 @@ DECLARED: Final = (
         "listener.certificate.ends", "gauge", "Unix time at which a listener's certificate expires", ("listener",)
     ),
     MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
+    MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"),
     MetricDeclaration(
         "postgresql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"
     ),

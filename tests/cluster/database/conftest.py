@@ -1,19 +1,25 @@
-"""Stores over one real PostgreSQL, all in one process."""
+"""Stores over one real database, all in one process."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 from uuid import uuid4
 
 import asyncpg
 import pytest
+from support.database_cluster import build_storage_settings
+from support.mysql_server import MySQLServer, run_sql
 from support.postgres import Postgres
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
-from strongroom_cluster.postgresql.address import parse_connection_url
-from strongroom_cluster.postgresql.dialect import PostgresqlDialect
+from strongroom_cluster.mysql.schema import quote_identifier
+from strongroom_cluster.mysql.session import MySQLSession
 from strongroom_cluster.postgresql.session import PostgresqlSession
+from strongroom_node.storages.registry import find_storage
 
 
 async def until(condition: Callable[[], bool], seconds: float = 20) -> None:
@@ -37,9 +43,16 @@ class DatabaseHarness:
         self.failures: list[BaseException] = []
         self.settings: dict[str, int] = {}
 
+    @property
+    def is_mysql(self) -> bool:
+        return self.url.startswith("mysql:")
+
+    def build_dialect(self):
+        kind, settings = build_storage_settings(self.url, self.table)
+        return find_storage(kind).build_dialect(settings)
+
     async def start(self, name: str, *, enters: bool = True) -> DatabaseStore:
-        dialect = PostgresqlDialect(parse_connection_url(self.url), self.table)
-        settings = DatabaseSettings(name, "127.0.0.1", 0, "127.0.0.1:1", dialect, **self.settings)
+        settings = DatabaseSettings(name, "127.0.0.1", 0, "127.0.0.1:1", self.build_dialect(), **self.settings)
         store = open_database_store(self.folder / name, settings, on_failure=self.failures.append)
         self.stores[name] = store
         try:
@@ -58,8 +71,10 @@ class DatabaseHarness:
         await until(lambda: any(store.log.is_active for store in self.stores.values()))
         return next(store for store in self.stores.values() if store.log.is_active)
 
-    async def sql(self, text: str) -> list[asyncpg.Record]:
-        """Ask the database as its administrator; `log`, `lead` and the others stand for the tables."""
+    async def sql(self, text: str) -> list[Any]:
+        """Run a statement as the administrator. `{log}`, `{lead}` and the others stand for the tables."""
+        if self.is_mysql:
+            return await asyncio.to_thread(run_sql, urlsplit(self.url).port, self.translate_for_mysql(text))
         connection = await asyncpg.connect(self.url)
         try:
             names = {name: f'"{self.table}_{name}"' for name in ("lead", "log", "states", "state")}
@@ -67,14 +82,29 @@ class DatabaseHarness:
         finally:
             await connection.close()
 
+    def translate_for_mysql(self, text: str) -> str:
+        """Fill in the table names, and replace PostgreSQL's names for a column and for the time."""
+        text = re.sub(r"\bindex\b", "log_index", text).replace("clock_timestamp()", "UTC_TIMESTAMP(6)")
+        database = quote_identifier(build_storage_settings(self.url, self.table)[1]["database"])
+        names = ("lead", "log", "states", "state", "nodes")
+        return text.format(**{name: f"{database}.{quote_identifier(f'{self.table}_{name}')}" for name in names})
+
+    async def cut_leader_session(self, database: Postgres | MySQLServer) -> None:
+        """Terminate the session that owns the term; on MySQL, all others too."""
+        if isinstance(database, MySQLServer):
+            await asyncio.to_thread(database.cut_sessions)
+        else:
+            await self.sql("SELECT pg_terminate_backend(backend) FROM {lead} WHERE backend <> 0")
+
     def wrap_operation(self, monkeypatch: pytest.MonkeyPatch, name: str, wrapper: Callable) -> None:
         """Call `wrapper(session, operation)` in place of an operation of all sessions; `operation()` runs it."""
-        original = getattr(PostgresqlSession, name)
+        kind = MySQLSession if self.is_mysql else PostgresqlSession
+        original = getattr(kind, name)
 
         def call(session, *arguments, **options):
             return wrapper(session, lambda: original(session, *arguments, **options))
 
-        monkeypatch.setattr(PostgresqlSession, name, call)
+        monkeypatch.setattr(kind, name, call)
 
     async def close(self) -> None:
         for name in list(self.stores):
@@ -82,12 +112,7 @@ class DatabaseHarness:
 
 
 @pytest.fixture
-def database(postgres: Postgres) -> Postgres:
-    return postgres
-
-
-@pytest.fixture
-async def harness(tmp_path: Path, database: Postgres) -> AsyncIterator[DatabaseHarness]:
-    made = DatabaseHarness(tmp_path, database.url)
+async def harness(tmp_path: Path, database_server: Postgres | MySQLServer) -> AsyncIterator[DatabaseHarness]:
+    made = DatabaseHarness(tmp_path, database_server.url)
     yield made
     await made.close()

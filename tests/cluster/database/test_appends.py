@@ -23,7 +23,7 @@ async def test_a_command_that_cannot_be_applied_here_is_never_called_refused(har
     with pytest.raises(ProposalRejected):
         await leader.log.propose(write("k", b"w"))
     monkeypatch.undo()
-    assert len(await harness.sql("SELECT FROM {log}")) == 2
+    assert len(await harness.sql("SELECT 1 FROM {log}")) == 2
 
 
 async def test_what_waits_travels_together(harness: DatabaseHarness):

@@ -45,7 +45,7 @@ async def test_a_standby_restores_nothing(harness: DatabaseHarness):
     draft = drafted(standby, [(b"restored", bytes(8) + b"\x01w")])
     with pytest.raises(ProposalRejected):
         await standby.restoration.restore(draft)
-    assert (await harness.sql("SELECT FROM {states}")) == []
+    assert (await harness.sql("SELECT 1 FROM {states}")) == []
 
 
 async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(harness: DatabaseHarness, monkeypatch):
@@ -57,7 +57,7 @@ async def test_a_state_that_is_about_to_be_restored_outlives_a_cleaning(harness:
 
     async def later(state):
         await harness.sql("INSERT INTO {state} VALUES (1, 0, '')")  # of a state that was never finished
-        while await harness.sql("SELECT FROM {state} WHERE id = 1"):
+        while await harness.sql("SELECT 1 FROM {state} WHERE id = 1"):
             await leader.log.propose(write("k", bytes(1 << 17)))
         return await restore(state)
 
@@ -95,7 +95,7 @@ async def test_who_loses_its_lead_while_it_loads_a_restored_state_loads_it_once(
 
     async def slowly(states, session, state, folder):
         under_way.append(state)
-        await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0, renewed = clock_timestamp()")
+        await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', renewed = clock_timestamp()")
         with suppress(TimeoutError):
             async with asyncio.timeout(0.5):
                 while len(under_way) == 1:

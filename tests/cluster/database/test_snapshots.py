@@ -116,6 +116,6 @@ async def test_a_state_that_a_restore_breaks_off_is_written_later(harness: Datab
 
     monkeypatch.setattr(DatabaseSnapshots, "upload", replaced)
     async with asyncio.timeout(60):
-        while not await harness.sql("SELECT FROM {states}"):
+        while not await harness.sql("SELECT 1 FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))
     assert broken_off

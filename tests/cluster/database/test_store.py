@@ -1,4 +1,5 @@
 import asyncio
+from urllib.parse import urlsplit
 
 import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
@@ -25,7 +26,7 @@ async def test_what_one_node_writes_is_read_through_the_others_at_once(harness: 
         await others[0].log.propose(write("k", b"x"))
 
 
-async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: DatabaseHarness):
+async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: DatabaseHarness, database_server):
     for name in "ab":
         await harness.start(name)
     acknowledged, refused = {}, set()
@@ -40,14 +41,12 @@ async def test_every_verdict_is_right_when_sessions_are_cut_under_load(harness: 
 
     clients = asyncio.gather(*(client(number) for number in range(6)))
     while not clients.done():
-        await harness.sql("SELECT pg_terminate_backend(backend) FROM {lead} WHERE backend <> 0")
+        await harness.cut_leader_session(database_server)
         await asyncio.sleep(0.15)
     await clients
     rows = await harness.sql("SELECT index, data FROM {log} ORDER BY index")
-    assert [row["index"] for row in rows] == list(range(1, len(rows) + 1))
-    found = {
-        key: row["index"] for row in rows for key in [*acknowledged, *refused] if key.encode() + b"\xc4" in row["data"]
-    }
+    assert [index for index, _ in rows] == list(range(1, len(rows) + 1))
+    found = {key: index for index, data in rows for key in [*acknowledged, *refused] if key.encode() + b"\xc4" in data}
     assert {key: found.get(key) for key in acknowledged} == acknowledged
     assert not refused & found.keys()
     assert not harness.failures
@@ -62,7 +61,7 @@ async def test_a_node_that_is_paused_appends_nothing_when_it_wakes(harness: Data
     # Another node takes over as it would after three silent seconds. The old one may renew its lease first.
     async with asyncio.timeout(20):
         while not new.log.is_active:
-            await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1 minute' WHERE holder = 'a'")
+            await harness.sql("UPDATE {lead} SET renewed = renewed - interval '1' minute WHERE holder = 'a'")
     confirmed = old.log.confirm_leadership(since)
     with pytest.raises(ProposalRejected):
         await old.log.propose(write("late", b"v"))
@@ -86,7 +85,7 @@ async def test_what_an_old_leader_has_read_is_not_proved_by_what_it_learns_later
     first = node.log.confirm_leadership(since)
     await has_asked.wait()
     second = node.log.confirm_leadership(since)
-    await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b', backend = 0")
+    await harness.sql("UPDATE {lead} SET term = term + 1, holder = 'b'")
     with pytest.raises(ProposalRejected):
         await node.log.propose(write("k", b"v"))
     is_over.set()
@@ -168,10 +167,10 @@ async def test_a_database_that_lost_entries_is_refused_with_words(harness: Datab
 
 
 async def test_a_database_that_is_away_is_named_without_its_password(harness: DatabaseHarness, tmp_path):
-    harness.url = harness.url.replace("app?", "nowhere?")
-    with pytest.raises(StorageError, match='database "nowhere" does not exist') as refused:
+    harness.url = harness.url.replace("/app?", "/nowhere?").replace("/vault?", "/nowhere?")
+    with pytest.raises(StorageError, match=r'database "nowhere" does not exist|denied to user .vault') as refused:
         await harness.start("a")
-    assert "adminpw" not in str(refused.value)
+    assert urlsplit(harness.url).password not in str(refused.value)
 
 
 async def test_a_node_whose_id_another_one_has_does_not_start(harness: DatabaseHarness, tmp_path, monkeypatch):
@@ -235,3 +234,10 @@ async def test_a_silent_leader_loses_its_lease_and_follows_afterwards(harness: D
         await delayed
     await until(lambda: old.applied_index >= index)
     assert old.backend.get(b"delayed") is None
+
+
+async def test_tables_are_made_once_by_nodes_that_start_together(harness: DatabaseHarness):
+    harness.table = "o'dd \"na`me\\ {x}%s"
+    await asyncio.gather(*(harness.start(name) for name in "abc"))
+    leader = await harness.leader()
+    assert leader.log.active_term > 0

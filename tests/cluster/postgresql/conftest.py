@@ -6,5 +6,5 @@ from support.postgres import Postgres
 
 
 @pytest.fixture
-def database(postgres: Postgres) -> Postgres:
+def database_server(postgres: Postgres) -> Postgres:
     return postgres

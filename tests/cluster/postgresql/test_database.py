@@ -1,13 +1,13 @@
-"""How a node connects: search path, privileges, TLS, retries, and the format that all nodes read."""
+"""How a node connects: search path, privileges, TLS and retries."""
 
 import asyncio
 import os
 import time
 from uuid import uuid4
 
-import asyncpg
 import pytest
 from cluster.database.conftest import DatabaseHarness, until, write
+from cluster.database.test_format import own_harness, upgrade_format  # noqa: F401
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
@@ -17,14 +17,14 @@ from support.database_server import ADMIN, ADMIN_PASSWORD
 from support.postgres import Postgres, running_postgres
 from support.released import PROJECT, ReleaseMissing, unpack
 from support.server import free_port
-from support.standby import ask, standby_of
+from support.standby import ask, create_database, standby_of
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.connection import connect
-from strongroom_storage.errors import StorageError, StoreCorrupt
+from strongroom_storage.errors import StorageError
 
 pytestmark = pytest.mark.integration
 
@@ -37,16 +37,6 @@ CREATE FUNCTION trap.set_config(text, text, bool) RETURNS text LANGUAGE plpgsql 
 CREATE FUNCTION public.join(uuid, text) RETURNS text LANGUAGE plpgsql AS 'BEGIN RAISE ''shadowed''; END';
 CREATE OPERATOR public.|| (LEFTARG = uuid, RIGHTARG = text, FUNCTION = public.join);
 """
-
-
-async def create_database(server: Postgres, script: str = "SELECT 1") -> str:
-    """Create a database, run a script in it, and return its name."""
-    name = f"db_{uuid4().hex}"
-    ask(server, f"CREATE DATABASE {name}")
-    connection = await asyncpg.connect(server.url, database=name)
-    await connection.execute(script)
-    await connection.close()
-    return name
 
 
 async def require_writable(harness: DatabaseHarness) -> None:
@@ -185,44 +175,11 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
             await log_in("sslmode=verify-full")
 
 
-@pytest.fixture
-async def own_harness(harness: DatabaseHarness, postgres) -> DatabaseHarness:
-    """A cluster alone in its database: sessions of another cluster's older nodes would block a new format."""
-    harness.url = harness.url.replace("/app?", f"/{await create_database(postgres)}?")
-    return harness
-
-
-async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
-    """Retry until the server has noticed that the sessions of stopped nodes are closed."""
-    leader = await harness.leader()
-    async with asyncio.timeout(20):
-        while not leader.barrier.all_read(LATEST_FORMAT + 1):
-            await leader.log.upgrade_format(node_ids)
-
-
-async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
-    harness = own_harness
-    old = await harness.start("old", enters=False)
-    assert old.barrier.all_read(LATEST_FORMAT)
-    assert old.log.members.format == LATEST_FORMAT
-    monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
-    new = await harness.start("new")
-    await harness.leader()
-    await new.log.upgrade_format(["new"])
-    assert not new.barrier.all_read(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
-    await harness.stop("old")
-    await new.log.upgrade_format(["new", "old"])
-    assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
-    upgraded = await harness.start("old", enters=False)
-    await upgrade_format(harness, ["new", "old"])
-    await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
-    await harness.close()
-    monkeypatch.undo()
-    with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):
-        await harness.start("old")
-
-
-async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(own_harness, tmp_path, monkeypatch):
+async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(
+    own_harness,  # noqa: F811
+    tmp_path,
+    monkeypatch,
+):
     harness = own_harness
     (tmp_path / "release").mkdir()
     try:

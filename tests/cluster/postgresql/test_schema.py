@@ -15,12 +15,3 @@ def test_names_are_quoted_whatever_they_hold():
 def test_a_name_that_postgresql_would_cut_is_refused(name):
     with pytest.raises(TablePrefixInvalid):
         build_statements(name)
-
-
-async def test_tables_are_made_once_by_nodes_that_start_together(harness):
-    import asyncio
-
-    harness.table = "o'dd \"name\\ {x}"
-    await asyncio.gather(*(harness.start(name) for name in "abc"))
-    leader = await harness.leader()
-    assert leader.log.active_term > 0

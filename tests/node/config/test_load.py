@@ -297,11 +297,13 @@ def test_unreadable_files_are_named(tmp_path):
          "f0.hcl:5:1: only one seal may be disabled: the one that a migration leaves"),
         (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: leave the stanza out'),
         ('storage "raft" { node_id = "x" } listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: 'path' must be set"),
-        ('storage "mysql" { connection_url = "u" } listener "tcp" { tls_disable = 1 }',
-         'f0.hcl:1:1: storage "mysql" is not available in this version; there are file, inmem, postgresql, raft'),
+        ('storage "mssql" { connection_url = "u" } listener "tcp" { tls_disable = 1 }',
+         'f0.hcl:1:1: storage "mssql" is not available in this version; there are file, inmem, mysql, postgresql, raft'),
+        ('storage "mysql" { username = "u" } listener "tcp" { tls_disable = 1 }',
+         "f0.hcl:1:1: 'password' must be set, here or as VAULT_MYSQL_PASSWORD"),
         ('storage "postgresql" {} listener "tcp" { tls_disable = 1 }',
          "f0.hcl:1:1: 'connection_url' must be set, here or as VAULT_PG_CONNECTION_URL"),
-        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; there are file, inmem, postgresql, raft"),
+        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; there are file, inmem, mysql, postgresql, raft"),
     ],
 )  # fmt: skip
 def test_what_stops_the_start(text, reason):

@@ -4,10 +4,11 @@ import asyncio
 import hashlib
 import subprocess
 from itertools import pairwise
+from uuid import uuid4
 
 import pytest
 from support.cluster import SHAMIR, Cluster
-from support.database_cluster import DatabaseCluster
+from support.database_cluster import DatabaseCluster, format_stanza
 from support.server import BINARY, clean_environment
 
 from strongroom_node.server.migration import MigrationFailed, migrate, read_storage_stanza
@@ -28,15 +29,16 @@ def sums(file) -> str:
     return asyncio.run(read())
 
 
-def test_raft_to_postgresql_to_file_to_raft(tmp_path, postgres):
+def test_data_passes_through_every_storage(tmp_path, postgres, mariadb):
     cluster = Cluster(tmp_path, 1, SHAMIR)
     node = cluster["n0"]
-    database = f'"postgresql" {{ connection_url = "{postgres.url}", table = "migrated" }}'.replace(
-        ", table", "\n table"
-    )
+    table = f"migrated_{uuid4().hex}"
     places = [
         f'"raft" {{ path = "{node.folder}/data"\n node_id = "n0" }}',
-        database,
+        format_stanza(mariadb.url, "from_raft"),
+        format_stanza(postgres.url, table),
+        format_stanza(mariadb.url, table),
+        f'"raft" {{ path = "{tmp_path}/third"\n node_id = "n0" }}',
         f'"file" {{ path = "{tmp_path}/file" }}',
         f'"raft" {{ path = "{tmp_path}/second"\n node_id = "n0" }}',
     ]
@@ -57,20 +59,23 @@ def test_raft_to_postgresql_to_file_to_raft(tmp_path, postgres):
                 migrate([str(file)], {})
         file.write_text(f"storage_source {places[-1]}\n{address}")
         assert {*found, sums(file)} == {found[0]}
-        # The same shares open both.
+        # The same shares open all of them.
         (node.folder / "data").rename(tmp_path / "old")
         (tmp_path / "second").rename(node.folder / "data")
-        others = DatabaseCluster(tmp_path / "others", postgres.url, 1, SHAMIR, "migrated")
-        others.token, others.shares = cluster.token, cluster.shares
+        others = [
+            DatabaseCluster(tmp_path / str(server.port), server.url, 1, SHAMIR, table) for server in (postgres, mariadb)
+        ]
         try:
-            for each in (cluster, others):
+            for each in (cluster, *others):
+                each.token, each.shares = cluster.token, cluster.shares
                 each.start(each["n0"], joins=False)
                 each.unseal(each["n0"])
                 each.wait(lambda each=each: each.health(each["n0"]) == 200, "it is active")
                 assert each.root(each["n0"], "GET", "secret/a").data == {"v": "kept"}
                 each.root(each["n0"], "POST", "secret/b", {"v": "new"})
         finally:
-            others.close()
+            for each in others:
+                each.close()
     finally:
         cluster.close()
 
@@ -80,6 +85,7 @@ def test_raft_to_postgresql_to_file_to_raft(tmp_path, postgres):
     [
         ("", "no storage_source"),
         ('storage_source "file" {}', "storage_source has no path"),
+        ('storage_source "mysql" {}', "storage_source: 'username' must be set"),
         ('storage_source "consul" {}', 'storage_source "consul" is not available'),
         ('storage_source "inmem" {}', 'storage_source "inmem" is not available'),
         ('storage_source "file" { path = "PLACE/a" }\n storage_destination "file" { path = "PLACE/b" }', "the source is empty"),

@@ -5,6 +5,7 @@ import sys
 from types import SimpleNamespace
 
 import pytest
+from support.database_cluster import format_stanza
 
 from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.store import open_store
@@ -32,12 +33,13 @@ async def refuse(_forwarded):
 
 
 @pytest.mark.parametrize("kind", registry.BUILTIN)
-async def test_a_storage_opens_by_its_stanza(tmp_path, kind, postgres):
+async def test_a_storage_opens_by_its_stanza(tmp_path, kind, postgres, mariadb):
     folder = None if kind == "inmem" else tmp_path / "data"
     place = "" if folder is None else f'path = "{folder}"'
-    if kind == "postgresql":
-        place += f'\n connection_url = "{postgres.url}"\n table = "by_its_stanza"'
-    config = planned(tmp_path, f'storage "{kind}" {{ {place} }}').config
+    stanza = f'"{kind}" {{ {place} }}'
+    if server := {"postgresql": postgres, "mysql": mariadb}.get(kind):
+        stanza = format_stanza(server.url, "by_its_stanza", path=str(folder))
+    config = planned(tmp_path, f"storage {stanza}").config
     store = find_storage(kind).open(StorageContext(config, folder, lambda _error: None, refuse)).store
     await store.start()
     assert store.barrier.is_sealed

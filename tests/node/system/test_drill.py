@@ -53,7 +53,8 @@ class Stage:
         def configuration(node: Node, *, joins: bool = True) -> str:
             text = plain_configuration(node, joins=joins)
             text = text.replace(f'api_addr      = "{node.address}"', f'api_addr = "{self.address(node)}"')
-            text = text.replace('storage "postgresql" {', f'storage "postgresql" {{\n  node_id = "{node.name}"')
+            for kind in ("postgresql", "mysql"):
+                text = text.replace(f'storage "{kind}" {{', f'storage "{kind}" {{\n  node_id = "{node.name}"')
             port = self.ports[node.name]
             return text + TLS_LISTENER.format(port=port, cluster_port=node.cluster_port, folder=cluster.folder)
 
@@ -120,14 +121,14 @@ class Stage:
             stop(process)
 
 
-@pytest.fixture(params=["raft", "postgresql"])
+@pytest.fixture(params=["raft", "postgresql", "mysql"])
 def stage(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Stage]:
     extra = "raw_storage_endpoint = true\nworkers = 0\n"
     if request.param == "raft":
         # Elections after 0.9 to 1.8 s: a busy machine alone must not change the leader.
         cluster = Cluster(tmp_path, extra=extra, environment={"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "3"})
     else:
-        url = request.getfixturevalue("postgres").url
+        url = request.getfixturevalue("postgres" if request.param == "postgresql" else "mariadb").url
         cluster = DatabaseCluster(tmp_path, url, table=f"drill_{uuid4().hex}", extra=extra)
     stage = Stage(cluster)
     try:

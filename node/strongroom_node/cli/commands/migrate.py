@@ -35,9 +35,9 @@ def _run_migrate(context: Context) -> int:
 
 MIGRATE: Final = Command(
     "-config=PATH",
-    """Copies everything from one storage to another: raft, file and postgresql, in every direction. Stop all
-servers first. The data stays encrypted, and the same unseal keys apply. The source is not
-changed; the destination must be empty.
+    """Copies everything from one storage to another: raft, file, postgresql and mysql, in every direction.
+Stop all servers first. The data stays encrypted, and the same unseal keys apply. The source is
+not changed; the destination must be empty.
 
     $ cat migrate.hcl
     storage_source "raft" {

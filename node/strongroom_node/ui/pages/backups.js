@@ -57,7 +57,7 @@ const Drill = ({ ready, reason, latest }) => Section({ title: "Failover drill" }
 export default async function openBackups(page) {
 	const title = "Backups and drills";
 	if (!(await isClustered())) {
-		return () => Page({ title }, Empty({ icon: "archive", title: "This storage has no snapshots", text: "Snapshots and drills need raft or postgresql storage." }));
+		return () => Page({ title }, Empty({ icon: "archive", title: "This storage has no snapshots", text: "Snapshots and drills need raft, postgresql or mysql storage." }));
 	}
 	const state = await load(page.signal);
 	page.every(POLL_INTERVAL_MS, async () => Object.assign(state, await load(page.signal).catch((error) => ({ error }))));

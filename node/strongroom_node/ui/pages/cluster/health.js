@@ -16,7 +16,7 @@ function assessNode(node, server, now) {
 	return node.disk_status === "low" ? ["warning", "Disk low"] : ["ok", "Healthy"];
 }
 
-// With PostgreSQL any one node can serve. Raft needs a majority of the voters, which only autopilot names.
+// With a database any one node can serve. Raft needs a majority of the voters, which only autopilot names.
 function countTolerance(nodes, autopilot, isRaft) {
 	const available = nodes.filter((node) => node.tone !== "danger");
 	if (!isRaft) return available.length - 1;

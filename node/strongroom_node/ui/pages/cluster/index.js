@@ -6,7 +6,7 @@ import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { Diagram, formatLag } from "./diagram.js";
-import { AUTOPILOT, cluster, isClustered, poll } from "./monitor.js";
+import { CLUSTERED_STORAGES, AUTOPILOT, cluster, isClustered, poll } from "./monitor.js";
 
 const POLL_INTERVAL_MS = 2000;
 
@@ -56,10 +56,10 @@ export default async function openCluster(page) {
 		storage === "raft" && { label: "Read their health", method: "GET", path: AUTOPILOT, cli: ["operator", "raft", "autopilot", "state"] },
 	];
 	if (!hasCluster) {
-		const text = `Its storage, ${storage}, has no standbys. High availability needs raft or postgresql storage.`;
+		const text = `Its storage, ${storage}, has no standbys. High availability needs raft, postgresql or mysql storage.`;
 		return () => Page({ title: "Cluster", requests }, Empty({ icon: "cluster", title: "This server is a single node", text }));
 	}
 	await poll();
 	page.every(POLL_INTERVAL_MS, poll);
-	return () => Page({ title: "Cluster", badge: Badge("", storage === "raft" ? "Raft" : "PostgreSQL"), requests }, Content());
+	return () => Page({ title: "Cluster", badge: Badge("", CLUSTERED_STORAGES[storage]), requests }, Content());
 }

@@ -17,8 +17,10 @@ export const cluster = { nodes: [], history: [], polledAt: 0 };
 let polling = null;
 let access = null; // the capabilities of the token that they were loaded for
 
+export const CLUSTERED_STORAGES = { raft: "Raft", postgresql: "PostgreSQL", mysql: "MySQL" };
+
 /** Return whether the storage supports several nodes, and with them snapshots and drills. */
-export const isClustered = async () => ["raft", "postgresql"].includes((session.seal ?? await refreshSeal()).storage_type);
+export const isClustered = async () => Object.hasOwn(CLUSTERED_STORAGES, (session.seal ?? await refreshSeal()).storage_type);
 
 async function load(signal) {
 	// Every node serves sys/leader by itself, also during an election.

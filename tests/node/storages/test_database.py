@@ -1,4 +1,4 @@
-"""`storage "postgresql"` as operators' guides print it, with real servers."""
+"""The database storages as operators' guides print it, with real servers."""
 
 import json
 import os
@@ -21,8 +21,8 @@ def shows_backup(cluster: Cluster, node: Node) -> bool:
     return any(gauge["Name"].endswith("autosnapshots.last.success.time") for gauge in gauges)
 
 
-def test_three_nodes_over_one_database(tmp_path, postgres):
-    with running_database_cluster(tmp_path, postgres.url, table="three", seal=SHAMIR) as cluster:
+def test_three_nodes_over_one_database(tmp_path, database_server):
+    with running_database_cluster(tmp_path, database_server.url, table="three", seal=SHAMIR) as cluster:
         first = cluster.leader()
         cluster.root(first, "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         for number, writer in enumerate([*cluster, *cluster]):
@@ -38,10 +38,12 @@ def test_three_nodes_over_one_database(tmp_path, postgres):
             ),
             "every node reports its disk and no lag",
         )
-        assert first.ask("GET", "sys/seal-status").body["storage_type"] == "postgresql"
+        kind = database_server.url.partition(":")[0]
+        assert first.ask("GET", "sys/seal-status").body["storage_type"] == kind
         metrics = cluster.root(first, "GET", "sys/metrics").body
         assert {"vault.raft.apply.writes", "vault.raft.commitTime"} <= {one["Name"] for one in metrics["Samples"]}
         assert any(one["Name"].endswith(".raft.apply.waiting") for one in metrics["Gauges"])  # after the host's name
+        assert any(one["Name"].endswith(f".{kind}.log.bytes") for one in metrics["Gauges"])
         place = {"storage_type": "local", "path_prefix": "daily", "local_max_space": 1 << 30}
         schedule = {"interval": "24h", "retain": 1, **place}
         cluster.root(first, "POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
@@ -65,9 +67,9 @@ def test_three_nodes_over_one_database(tmp_path, postgres):
             assert cluster.root(reader, "GET", "secret/data/a").data["data"] == {"v": 5}
 
 
-def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, postgres):
+def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, database_server):
     raft = Cluster(tmp_path / "raft", 1)
-    database = DatabaseCluster(tmp_path / "database", postgres.url, 1, table="restored")
+    database = DatabaseCluster(tmp_path / "database", database_server.url, 1, table="restored")
     database.seal = raft.seal
     try:
         for cluster in (raft, database):

@@ -1,0 +1,53 @@
+"""The server's address, the login and the TLS settings of `storage "mysql"`."""
+
+import ssl
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.tcp_ports import parse_port
+
+DEFAULT_PORT: Final = 3306
+
+
+class MySQLSettingInvalid(ClusterError):
+    """A setting cannot be used. The message names it."""
+
+
+@dataclass(frozen=True, slots=True)
+class MySQLAddress:
+    """A server and its login. With `tls`, a connection without TLS is never used."""
+
+    host: str
+    port: int
+    username: str
+    password: str = field(repr=False)
+    tls: ssl.SSLContext | None = None
+
+
+def split_server_address(address: str) -> tuple[str, int]:
+    """Split `host`, `host:port` or `[v6]:port`. Raises MySQLSettingInvalid without the value, which may be a DSN."""
+    host, separator, port = address.rpartition(":")
+    if not separator or address.endswith("]"):
+        host, port = address, str(DEFAULT_PORT)
+    is_bracketed = host.startswith("[") and host.endswith("]")
+    host, number = host[1:-1] if is_bracketed else host, parse_port(port)
+    allowed = ".-_:%" if is_bracketed else ".-_"
+    if not number or not host or not all(each.isalnum() or each in allowed for each in host):
+        raise MySQLSettingInvalid("address must be one host with an optional port, such as db.example.com:3306")
+    return host, number
+
+
+def load_tls_context(ca_file: str) -> ssl.SSLContext:
+    """Create a context that verifies the server's chain and name with the CAs in a file. Raises MySQLSettingInvalid."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        # Bytes outside ASCII can only be a byte order mark or comments.
+        context.load_verify_locations(cadata=Path(ca_file).read_text(encoding="ascii", errors="ignore"))
+    except (ssl.SSLError, ValueError) as error:
+        raise MySQLSettingInvalid(f"tls_ca_file {ca_file} has no certificate in PEM format") from error
+    except OSError as error:
+        raise MySQLSettingInvalid(f"tls_ca_file {ca_file} cannot be read: {error.strerror}") from error
+    return context

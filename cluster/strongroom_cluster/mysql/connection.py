@@ -1,0 +1,207 @@
+"""Connections to MySQL: their settings, timeouts and error classification."""
+
+import asyncio
+import struct
+import time
+from contextlib import suppress
+from typing import Any, Final
+
+from pymysql.constants import CLIENT
+from pymysql.err import Error
+
+from strongroom_cluster.database.port import (
+    CONNECT_TIMEOUT_SECONDS,
+    QUERY_TIMEOUT_SECONDS,
+    DatabaseRejected,
+    DatabaseUnreachable,
+)
+from strongroom_cluster.mysql.address import MySQLAddress
+from strongroom_cluster.mysql.schema import quote_text
+from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
+from strongroom_storage.mysql_driver import NO_TLS, GuardedConnection
+
+TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
+"""A timeout grows with the data at this rate. A busy server stored 8 MiB in a second."""
+
+PROFILE_SECONDS_MAX: Final = 5.0
+"""How long the server's variables are cached. An operator may enable semisynchronous replication at any time."""
+
+# The settings that our guarantees and statements depend on, overriding the server's defaults. The lock timeouts exceed
+# ours, and only end statements whose connection we have closed. The comments are for MariaDB and for MySQL.
+_SETTINGS: Final = (
+    "SET NAMES utf8mb4, SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,"
+    " sql_big_selects = 1, sql_select_limit = 1000000, innodb_lock_wait_timeout = 10, lock_wait_timeout = 30,"
+    " wait_timeout = 3600 /*M! , max_statement_time = 0 */ /*!80000 , max_execution_time = 0 */"
+)
+_ISOLATION: Final = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
+_SHOW_VARIABLES: Final = f"SHOW VARIABLES WHERE Variable_name IN ({', '.join(map(quote_text, VARIABLES))})"
+_QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs an aborted connection
+
+_LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS})
+_DISK_FULL: Final = frozenset({1021, 1114})
+_READ_ONLY: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
+_UNCERTAIN: Final = frozenset({1026, 1053, 1152, 1180, 1181, 1317, 1598, 1927, 1969, 3100, 4031, *range(1156, 1162)})
+"""Errors of the binary log, the commit, the network or a kill: they do not prove that the statement was rolled back."""
+_CLIENT_ERRORS: Final = range(2000, 3000)
+# The driver raises the last four for a stream that it has closed, and for a peer that is no MySQL server.
+_BROKEN: Final = (OSError, RuntimeError, AttributeError, ValueError, struct.error, IndexError)
+
+
+class StatementFailed(DatabaseRejected):
+    """The server rolled a statement back with the error number `code`."""
+
+    def __init__(self, code: int, reason: str) -> None:
+        super().__init__(reason, is_full=code in _DISK_FULL)
+        self.code = code
+
+
+class _Driver(GuardedConnection):
+    """The driver's connection, with the access to its internals that the storage needs."""
+
+    _reader: Any
+    _writer: Any
+
+    @property
+    def is_open(self) -> bool:
+        return self._writer is not None and not self._reader._eof and not self._writer.is_closing()  # noqa: SLF001
+
+    @property
+    def rows(self) -> tuple[tuple[Any, ...], ...]:
+        return self._result.rows or ()
+
+    def close(self, *, is_idle: bool = False) -> None:
+        """Close the socket without waiting for unsent data, which a frozen server would never take."""
+        if self._writer is not None:
+            with suppress(*_BROKEN):
+                if is_idle and self.is_open:
+                    self._writer.write(_QUIT)
+                self._writer.transport.abort()
+            self._writer = self._reader = None
+
+
+class MySQLConnection:
+    """One connection in autocommit mode, used by one task at a time. It is closed after DatabaseUnreachable."""
+
+    profile: ServerProfile
+
+    def __init__(self, driver: _Driver, server: str) -> None:
+        self.server = server
+        self._driver = driver
+        self._is_idle = True
+        self._assessed_at = 0.0
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the connection is open, and release its socket if the server has closed it."""
+        if not self._driver.is_open:
+            self.terminate()
+        return self._driver.is_open
+
+    async def query(self, statement: str, *, seconds: float = QUERY_TIMEOUT_SECONDS) -> tuple[tuple[Any, ...], ...]:
+        """Run a statement and return its rows. Raises DatabaseUnreachable or StatementFailed."""
+        await self.execute(statement, seconds=seconds)
+        return self._driver.rows
+
+    async def execute(self, statement: str | bytes, *, seconds: float = QUERY_TIMEOUT_SECONDS) -> int:
+        """Run a statement and return the number of rows that it matched. Raises DatabaseUnreachable or StatementFailed.
+
+        A statement that times out is not killed, and may still commit; only its connection is closed.
+        """
+        self._is_idle = False
+        timer = asyncio.get_running_loop().call_later(seconds, self.terminate)
+        try:
+            return int(await self._driver.query(statement))
+        except Error as error:
+            code, reason = _describe_error(error)
+            if self.is_open and code and not (code in _READ_ONLY or code in _UNCERTAIN or code in _CLIENT_ERRORS):
+                raise StatementFailed(code, reason) from error
+            self.terminate()
+            raise DatabaseUnreachable(f"{self.server}: {reason}") from error
+        except _BROKEN as error:
+            self.terminate()
+            raise DatabaseUnreachable(f"{self.server}: the connection was lost") from error
+        except BaseException:
+            self.terminate()
+            raise
+        finally:
+            timer.cancel()
+            self._is_idle = True
+
+    async def refresh_profile(self) -> None:
+        """Read the server's variables unless they are cached. Raises DatabaseUnreachable or DatabaseRejected."""
+        if self._assessed_at and time.monotonic() < self._assessed_at + PROFILE_SECONDS_MAX:
+            return
+        self.profile = assess_server({name: value or "" for name, value in await self.query(_SHOW_VARIABLES)})
+        self.require_writable(int(self.profile.is_read_only))
+        self._assessed_at = time.monotonic()
+
+    def require_writable(self, read_only: object) -> None:
+        """Close the connection if the value of `read_only` is on. Raises DatabaseUnreachable.
+
+        A primary is demoted without a restart, so its sessions could go on reading stale data.
+        """
+        if not is_off(read_only):
+            self.terminate()
+            raise DatabaseUnreachable(f"{self.server} is read-only")
+
+    def terminate(self) -> None:
+        """Terminate the connection. Idempotent."""
+        self._driver.close(is_idle=self._is_idle)
+
+
+def compute_timeout(data_bytes: int) -> float:
+    """Return the timeout of a statement that sends or receives so much data."""
+    return QUERY_TIMEOUT_SECONDS + data_bytes / TRANSFER_BYTES_PER_SECOND_MIN
+
+
+async def connect(address: MySQLAddress) -> MySQLConnection:
+    """Connect to a server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
+    connection = await _log_in(address)
+    try:
+        await connection.execute(_SETTINGS)
+        await connection.execute(_ISOLATION)
+        await connection.refresh_profile()
+    except BaseException:
+        connection.terminate()
+        raise
+    return connection
+
+
+async def _log_in(address: MySQLAddress) -> MySQLConnection:
+    server = f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+    driver = _Driver(
+        host=address.host,
+        port=address.port,
+        user=address.username,
+        password=address.password.encode().decode("latin-1"),  # the driver sends these characters as bytes
+        ssl=address.tls,
+        charset="utf8mb4",
+        client_flag=CLIENT.FOUND_ROWS,  # a fenced update counts as matched even if it changes no value
+        init_command="SET autocommit = 1",
+        autocommit=None,
+        program_name="strongroom",
+    )
+    driver.client_flag &= ~CLIENT.MULTI_STATEMENTS
+    driver.needs_tls = address.tls is not None
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+            await driver.open()
+    except TimeoutError as error:
+        raise DatabaseUnreachable(f"{server} did not respond within {CONNECT_TIMEOUT_SECONDS:.0f} s") from error
+    except Error as error:
+        code, reason = _describe_error(error)
+        raise (DatabaseRejected if code in _LOGIN_REJECTED else DatabaseUnreachable)(f"{server}: {reason}") from error
+    except _BROKEN as error:
+        raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
+    return MySQLConnection(driver, server)
+
+
+def _describe_error(error: Error) -> tuple[int, str]:
+    """Return the error's number, or 0 if it has none, and its message or that of the socket error behind it."""
+    match error.args:
+        case (int(code), _) if isinstance(error.__cause__, OSError):
+            return code, str(error.__cause__) or type(error.__cause__).__name__
+        case (int(code), message):
+            return code, f"{message} (error {code})"
+        case _:
+            return 0, "the connection was lost"

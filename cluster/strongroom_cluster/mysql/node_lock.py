@@ -1,0 +1,99 @@
+"""The named lock that shows that a node is running. It detects duplicate IDs, and nodes of older versions."""
+
+# ruff: noqa: S608 -- names and values are quoted
+
+import asyncio
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.mysql.address import MySQLAddress
+from strongroom_cluster.mysql.connection import MySQLConnection, connect
+from strongroom_cluster.mysql.schema import LockNames, Tables
+
+_log = structlog.get_logger("strongroom.mysql")
+
+PING_INTERVAL_SECONDS: Final = 1.0
+IDLE_TIMEOUT_SECONDS: Final = 10
+"""The server frees the lock of a vanished node after this long, so within `DUPLICATE_NODE_WAIT_SECONDS`."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRegistration:
+    """A node as the database knows it: its quoted key, the latest format that it reads, and its cluster's locks."""
+
+    node: str
+    format: int
+    locks: LockNames
+
+    def build_upsert(self, tables: Tables) -> str:
+        """Build a statement that creates or changes the node's row, and so always has something to commit."""
+        return (
+            f"INSERT INTO {tables.nodes} VALUES ({self.node}, {self.format}, '', 0)"
+            " ON DUPLICATE KEY UPDATE commits = commits + 1"
+        )
+
+
+class NodeLock:
+    """Holds a node's lock on a connection of its own.
+
+    Named locks are exclusive, so the node's sessions cannot share it. A client also cannot set the server's TCP
+    keepalives, so the lock needs a connection that is never idle for long.
+    """
+
+    def __init__(self, address: MySQLAddress, tables: Tables) -> None:
+        self._address = address
+        self._tables = tables
+        self._connection: MySQLConnection | None = None
+        self._is_held = False
+        self._holding: asyncio.Task[None] | None = None
+
+    async def claim(self, registration: NodeRegistration) -> bool:
+        """Take the lock and hold it until `close`. Return False if another process has it.
+
+        Raises DatabaseUnreachable or DatabaseRejected.
+        """
+        if self._holding is None and await self._acquire_or_ping(registration):
+            self._holding = asyncio.get_running_loop().create_task(self._hold(registration), name="mysql node lock")
+        return self._holding is not None
+
+    async def _acquire_or_ping(self, registration: NodeRegistration) -> bool:
+        connection = self._connection
+        if connection is None or not connection.is_open:
+            self._disconnect()
+            connection = self._connection = await connect(self._address)
+            await connection.execute(f"SET SESSION wait_timeout = {IDLE_TIMEOUT_SECONDS}")
+        if self._is_held:
+            connection.require_writable((await connection.query("SELECT @@global.read_only"))[0][0])
+        elif (await connection.query(f"SELECT GET_LOCK({registration.locks.name_node(registration.node)}, 0)"))[0][0]:
+            await connection.execute(registration.build_upsert(self._tables))
+            await connection.execute(
+                f"UPDATE {self._tables.nodes} SET format = {registration.format},"
+                f" host = SUBSTRING_INDEX(USER(), '@', -1) WHERE node = {registration.node}"
+            )
+            self._is_held = True
+        return self._is_held
+
+    async def _hold(self, registration: NodeRegistration) -> None:
+        while True:
+            await asyncio.sleep(PING_INTERVAL_SECONDS)
+            try:
+                await self._acquire_or_ping(registration)
+            except (DatabaseUnreachable, DatabaseRejected) as error:
+                _log.debug("node lock lost", reason=str(error))
+                self._disconnect()
+
+    def _disconnect(self) -> None:
+        self._is_held = False
+        if self._connection is not None:
+            self._connection.terminate()
+
+    async def close(self) -> None:
+        """Release the lock. Idempotent."""
+        holding, self._holding = self._holding, None
+        if holding is not None:
+            holding.cancel()
+            await asyncio.wait([holding])
+        self._disconnect()

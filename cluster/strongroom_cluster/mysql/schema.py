@@ -1,0 +1,125 @@
+"""The tables and named locks, and the quoting of names and values.
+
+The driver has no bound parameters, so every value in a statement is an integer or passes through a function here.
+"""
+
+# ruff: noqa: S608 -- names and values are quoted
+
+import hashlib
+from base64 import b64encode
+from dataclasses import dataclass
+from typing import Final
+
+from pymysql.converters import escape_string
+
+from strongroom_cluster.database.port import TablePrefixInvalid
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.mysql.address import MySQLSettingInvalid
+
+NAME_LENGTH_MAX: Final = 64
+PREFIX_LENGTH_MAX: Final = NAME_LENGTH_MAX - len("_states")
+
+_COLUMNS: Final = {
+    "log": "log_index bigint PRIMARY KEY, term bigint NOT NULL, size int NOT NULL, data longblob NOT NULL",
+    "states": "id bigint PRIMARY KEY, log_index bigint NOT NULL, term bigint NOT NULL, parts int NOT NULL",
+    "state": "id bigint, part int, data longblob NOT NULL, PRIMARY KEY (id, part)",
+    "nodes": "node char(32) PRIMARY KEY, format int NOT NULL, host varchar(255) NOT NULL, commits bigint NOT NULL",
+    "lead": (
+        "id tinyint PRIMARY KEY, term bigint NOT NULL, holder varchar(512) NOT NULL, address varchar(512) NOT NULL,"
+        " renewed datetime(6) NOT NULL, history char(32) NOT NULL, format int NOT NULL"
+    ),
+}
+
+
+def quote_identifier(name: str) -> str:
+    """Quote an SQL identifier."""
+    return "`" + name.replace("`", "``") + "`"
+
+
+def quote_text(text: str) -> str:
+    """Quote a string literal, for a session whose `sql_mode` allows backslash escapes."""
+    return f"'{escape_string(text)}'"
+
+
+def encode_blob(data: bytes) -> bytes:
+    """Return an expression for binary data. Base64 is shorter than hexadecimal, and faster than escaping."""
+    return b"FROM_BASE64('%b')" % b64encode(data)
+
+
+class Tables:
+    """The quoted names of one cluster's tables."""
+
+    def __init__(self, database: str, prefix: str) -> None:
+        """Name the tables in `database` that begin with `prefix`. Raises MySQLSettingInvalid or TablePrefixInvalid."""
+        if not _is_valid_name(database, NAME_LENGTH_MAX) or database.endswith(" "):
+            raise MySQLSettingInvalid(f"database must have 1 to {NAME_LENGTH_MAX} characters that MySQL allows")
+        if not _is_valid_name(prefix, PREFIX_LENGTH_MAX):
+            raise TablePrefixInvalid(f"table must have 1 to {PREFIX_LENGTH_MAX} characters that MySQL allows")
+        self._database = database
+        self._prefix = prefix
+        self.lead, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")
+        self.states, self.state = self._qualify("states"), self._qualify("state")
+
+    def _qualify(self, suffix: str) -> str:
+        return f"{quote_identifier(self._database)}.{quote_identifier(f'{self._prefix}_{suffix}')}"
+
+    def build_create_statements(self, history: str) -> list[str]:
+        """Build the statements that create whatever is missing. `history` is a random ID for a new log.
+
+        DDL is not transactional, so the leader row comes last and shows that the schema is complete. It is not created
+        for a log that has lost it, because terms would start again.
+        """
+        options = "ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
+        return [
+            f"CREATE DATABASE IF NOT EXISTS {quote_identifier(self._database)}",
+            *(f"CREATE TABLE IF NOT EXISTS {self._qualify(name)} ({sql}) {options}" for name, sql in _COLUMNS.items()),
+            (
+                f"INSERT IGNORE INTO {self.lead} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history)},"
+                f" {LATEST_FORMAT} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
+                f" AND NOT EXISTS (SELECT 1 FROM {self.states})"
+            ),
+        ]
+
+    def build_engine_query(self) -> str:
+        """Build the query for the names and engines of those tables that are not InnoDB's."""
+        names = ", ".join(quote_text(f"{self._prefix}_{name}") for name in _COLUMNS)
+        return (
+            "SELECT table_name, engine FROM information_schema.tables"
+            f" WHERE table_schema = {quote_text(self._database)} AND table_name IN ({names}) AND engine <> 'InnoDB'"
+        )
+
+    def derive_lock_names(self, history: str) -> "LockNames":
+        """Derive the cluster's lock names.
+
+        Named locks are global to the server. The history ID hides them from its other users, and the names of the
+        tables distinguish a copy of the database.
+        """
+        return LockNames(_hash_name(repr((history, self._database, self._prefix)))[:24])
+
+
+@dataclass(frozen=True, slots=True)
+class LockNames:
+    """Builds SQL expressions for the names of locks, which may have 64 characters."""
+
+    prefix: str
+
+    def name_term(self, term: int | str) -> str:
+        """Name the lock of the session that owns a term, given as a number or a column."""
+        return f"CONCAT('{self.prefix}:term:', {term})"
+
+    def name_node(self, node: str) -> str:
+        """Name the lock of a running node, given as the result of `quote_node` or a column."""
+        return f"CONCAT('{self.prefix}:node:', {node})"
+
+
+def quote_node(node_id: str) -> str:
+    """Return the literal that identifies a node: a hash, because IDs may be long and differ only in case."""
+    return f"'{_hash_name(node_id)}'"
+
+
+def _hash_name(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:32]
+
+
+def _is_valid_name(name: str, length_max: int) -> bool:
+    return 0 < len(name) <= length_max and name.isprintable() and max(name) <= "\uffff"

@@ -1,0 +1,320 @@
+"""The operations of the ordered log on MySQL. Every statement commits on its own, under READ COMMITTED."""
+
+# ruff: noqa: S608 -- names and values are quoted
+
+import json
+import time
+from collections.abc import Collection, Sequence
+from typing import Any, Final
+
+import structlog
+
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
+from strongroom_cluster.database.port import (
+    BATCH_BYTES_MAX,
+    CREATE_TIMEOUT_SECONDS,
+    FETCH_BYTES_MAX,
+    FETCH_ENTRIES_MAX,
+    TERM_STEP_MAX,
+    DatabaseRejected,
+    DatabaseUnsupported,
+    EntryStatus,
+    LogEntry,
+    StoredSnapshot,
+)
+from strongroom_cluster.mysql.connection import MySQLConnection, StatementFailed, compute_timeout
+from strongroom_cluster.mysql.node_lock import NodeLock, NodeRegistration
+from strongroom_cluster.mysql.schema import Tables, encode_blob, quote_node, quote_text
+from strongroom_storage.crypto.entropy import random_bytes
+
+_log = structlog.get_logger("strongroom.mysql")
+
+RENEW_INTERVAL_SECONDS: Final = 0.5
+"""An append renews the lease first if it is this old. An idle leader renews a second later, so within half a lease."""
+
+# Rows deleted per statement. The binary log gets a copy of each, and deleting parts blocks appends.
+_DELETE_ENTRIES_MAX: Final = 100
+_DELETE_PARTS_MAX: Final = 4
+_MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log and keeps no request waiting
+
+_NO_SUCH_DATABASE_OR_TABLE: Final = frozenset({1049, 1146})
+_SILENCE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
+_MICROSECONDS: Final = 1_000_000
+
+
+class MySQLSession:
+    """The `DatabaseSession` of MySQL; see there for the contract of each operation."""
+
+    _registration: NodeRegistration  # set by `register`
+
+    def __init__(self, connection: MySQLConnection, tables: Tables, node_lock: NodeLock, node_id: str) -> None:
+        self._connection = connection
+        self._query, self._execute = connection.query, connection.execute
+        self._tables = tables
+        self._node_lock = node_lock
+        self._node_id = node_id
+        self._renewed_at = 0.0
+        self._last_index = (
+            f"GREATEST(COALESCE((SELECT MAX(log_index) FROM {tables.log}), 0),"
+            f" COALESCE((SELECT MAX(log_index) FROM {tables.states}), 0))"
+        )
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether the connection is open."""
+        return self._connection.is_open
+
+    @property
+    def risks(self) -> Sequence[str]:
+        """Return the warnings about the server's variables."""
+        return self._connection.profile.risks
+
+    @property
+    def batch_bytes_max(self) -> int:
+        """Return half a packet, which leaves room for base64 and the statement."""
+        return min(BATCH_BYTES_MAX, self._connection.profile.packet_bytes_max // 2)
+
+    def terminate(self) -> None:
+        """Close the connection immediately."""
+        self._connection.terminate()
+
+    # Setup
+
+    async def create_tables(self) -> None:
+        """Create the database and the tables unless the leader row exists, and check their storage engine."""
+        try:
+            is_complete = bool(await self._query(f"SELECT 1 FROM {self._tables.lead}"))
+        except StatementFailed as error:
+            if error.code not in _NO_SUCH_DATABASE_OR_TABLE:
+                raise
+            is_complete = False
+        if not is_complete:
+            for statement in self._tables.build_create_statements(random_bytes(16).hex()):
+                await self._execute(statement, seconds=CREATE_TIMEOUT_SECONDS)
+            _log.info("tables created", server=self._connection.server)
+        if rows := await self._query(self._tables.build_engine_query()):
+            name, engine = rows[0]
+            raise DatabaseUnsupported(f"table {name} has ENGINE = {engine}, and only InnoDB can fence a former leader")
+
+    async def register(self, index: int, node_format: int) -> LogExtent:
+        """Read the log's extent, derive the lock names, and show that the session can commit."""
+        tables = self._tables
+        history, last_index, term, number = await self._read_from_leader_row(
+            f"history, {self._last_index}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
+            f" (SELECT MAX(term) FROM {tables.states} WHERE log_index = {index})), format"
+        )
+        self._registration = NodeRegistration(quote_node(self._node_id), node_format, tables.derive_lock_names(history))
+        if self._connection.profile.is_synchronous:
+            await self._commit_proof()
+        return LogExtent(history, last_index, term, number)
+
+    async def claim_node_id(self) -> str | None:
+        """Take the node's lock, or return the host of the process that has it."""
+        if await self._node_lock.claim(self._registration):
+            return None
+        rows = await self._query(f"SELECT host FROM {self._tables.nodes} WHERE node = {self._registration.node}")
+        return rows[0][0] if rows else ""
+
+    async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
+        """Raise the format if the rows of the nodes that hold their locks show that all of them read it."""
+        is_running = f"IS_USED_LOCK({self._registration.locks.name_node('node')}) IS NOT NULL"
+        rows = await self._query(f"SELECT node, format FROM {self._tables.nodes} WHERE {is_running}")
+        formats = {quote_text(node): node_format for node, node_format in rows}
+        if min(formats.values(), default=0) < number or any(quote_node(node) not in formats for node in node_ids):
+            return False
+        return await self._update_leader_row(term, f"format = {number}", f" AND format < {number}")
+
+    # Following
+
+    async def read_leader_row(self, *, proves: bool) -> LeaderRow:
+        """Read the leader row."""
+        await self._connection.refresh_profile()
+        term, holder, address, silence, owner, last_index, number, read_only = await self._read_from_leader_row(
+            f"term, holder, address, {_SILENCE}, IS_USED_LOCK({self._registration.locks.name_term('term')}),"
+            f" {self._last_index}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
+        )
+        self._connection.require_writable(read_only)
+        if proves and self._connection.profile.is_synchronous:
+            await self._commit_proof()
+        is_connected = bool(holder) and owner is not None
+        return LeaderRow(term, holder, address, silence / _MICROSECONDS, is_connected, last_index, number)
+
+    async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
+        """Read the leader row, and in a second statement the entries if there are new ones."""
+        seen = await self.read_leader_row(proves=True)
+        if seen.last_index <= after:
+            return seen, ()
+        if not self._connection.profile.are_reads_durable and not self._connection.profile.is_synchronous:
+            await self._commit_proof()
+        log, span = self._tables.log, f"BETWEEN {after + 1} AND {min(seen.last_index, after + FETCH_ENTRIES_MAX)}"
+        rows = await self._query(
+            f"SELECT log_index, term, data FROM {log} AS e WHERE log_index {span} AND (SELECT COALESCE(SUM(size), 0)"
+            f" FROM {log} AS b WHERE b.log_index {span} AND b.log_index < e.log_index) < {FETCH_BYTES_MAX}"
+            " ORDER BY log_index",
+            seconds=compute_timeout(FETCH_BYTES_MAX),
+        )
+        return seen, [LogEntry(*row) for row in rows]
+
+    async def _commit_proof(self) -> None:
+        """Commit a write, which proves two things about what this session has read.
+
+        It is durable, because the redo log is synced in order. With synchronous replication it is also on a replica
+        that still follows this server, because the binary log is acknowledged in order.
+        """
+        await self._execute(self._registration.build_upsert(self._tables))
+
+    async def _read_from_leader_row(self, columns: str) -> Any:
+        """Return the values of expressions. They travel in one column, because the driver's cost is per column."""
+        rows = await self._query(f"SELECT JSON_ARRAY({columns}) AS a FROM {self._tables.lead} WHERE id = 1")
+        if not rows:
+            raise DatabaseRejected(f"the row of {self._tables.lead} is missing: restore all tables from one backup")
+        return json.loads(rows[0][0])
+
+    # Leading
+
+    async def take_leadership(self, term: int, address: str) -> int:
+        """Start a term if leadership is free."""
+        return await self._start_term(
+            term,
+            f", holder = {quote_text(self._node_id)}, address = {quote_text(address)}",
+            f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.name_term(term)}) IS NULL"
+            f" OR ABS({_SILENCE}) > {int(LEASE_SECONDS * _MICROSECONDS)})",
+        )
+
+    async def raise_term(self, term: int) -> int:
+        """Continue this node's leadership in a new term."""
+        return await self._start_term(term)
+
+    async def _start_term(self, term: int, assignments: str = "", condition: str = "") -> int:
+        """Choose the next term and take its lock first, so that no node sees the term without a live owner."""
+        following = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
+        lock = self._registration.locks.name_term(following)
+        if not (await self._query(f"SELECT GET_LOCK({lock}, 0)"))[0][0]:
+            return 0  # a competitor drew the same number
+        if await self._update_leader_row(
+            term, f"term = {following}, renewed = UTC_TIMESTAMP(6){assignments}", condition
+        ):
+            return following
+        await self._execute(f"DO RELEASE_LOCK({lock})")
+        return 0
+
+    async def renew(self, term: int) -> bool:
+        """Renew the lease."""
+        self._renewed_at = time.monotonic()
+        return await self._update_leader_row(term, "renewed = UTC_TIMESTAMP(6)")
+
+    async def release(self, term: int) -> None:
+        """Mark leadership as free."""
+        await self._update_leader_row(term, "holder = '', address = ''")
+
+    async def _update_leader_row(self, term: int, assignments: str, condition: str = "") -> bool:
+        lead = self._tables.lead
+        return bool(await self._execute(f"UPDATE {lead} SET {assignments} WHERE id = 1 AND term = {term}{condition}"))
+
+    async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
+        """Insert the entries. One statement cannot also update the leader row, so the lease is renewed separately."""
+        statement = build_append(self._tables, term, first, entries)
+        if len(statement) >= (limit := self._connection.profile.packet_bytes_max) - 1:
+            raise DatabaseRejected(
+                f"the write needs {len(statement)} bytes, and the database's max_allowed_packet is {limit}"
+            )
+        if time.monotonic() > self._renewed_at + RENEW_INTERVAL_SECONDS and not await self.renew(term):
+            return False
+        return bool(await self._execute(statement, seconds=compute_timeout(len(statement))))
+
+    async def find_entry(self, index: int) -> EntryStatus:
+        """Return what the database has at an index."""
+        ((term, is_covered),) = await self._query(
+            f"SELECT (SELECT term FROM {self._tables.log} WHERE log_index = {index}),"
+            f" EXISTS (SELECT 1 FROM {self._tables.states} WHERE log_index >= {index})"
+        )
+        return EntryStatus(term, bool(is_covered))
+
+    # Snapshots and compaction
+
+    async def measure_log(self, after: int) -> int:
+        """Return the total size of the entries above an index."""
+        return await self._aggregate(f"SELECT SUM(size) FROM {self._tables.log} WHERE log_index > {after}")
+
+    async def find_surplus(self, size: int) -> int:
+        """Return the last index that is not among the latest `size` bytes of the log."""
+        return await self._aggregate(
+            "SELECT MAX(log_index) FROM (SELECT log_index, SUM(size) OVER (ORDER BY log_index DESC) AS since"
+            f" FROM {self._tables.log}) AS l WHERE since > {size}"
+        )
+
+    async def _aggregate(self, query: str) -> int:
+        return int((await self._query(query, seconds=_MAINTENANCE_TIMEOUT_SECONDS))[0][0] or 0)
+
+    async def find_latest_snapshot(self) -> StoredSnapshot | None:
+        """Return the latest committed snapshot."""
+        rows = await self._query(
+            f"SELECT id, log_index, term, parts FROM {self._tables.states} ORDER BY log_index DESC, term DESC LIMIT 1"
+        )
+        if not rows:
+            return None
+        await self._commit_proof()
+        return StoredSnapshot(*rows[0])
+
+    async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
+        """Store one part of a snapshot."""
+        head = f"INSERT INTO {self._tables.state} VALUES ({snapshot_id}, {number}, ".encode()
+        await self._execute(head + encode_blob(data) + b")", seconds=compute_timeout(len(data)))
+
+    async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
+        """Return one part of a snapshot."""
+        rows = await self._query(f"SELECT data FROM {self._tables.state} WHERE id = {snapshot_id} AND part = {number}")
+        return rows[0][0] if rows else None
+
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
+        """Commit a snapshot if all its parts exist. Like an append, this locks the leader row."""
+        tables = self._tables
+        return bool(
+            await self._execute(
+                f"INSERT INTO {tables.states} SELECT {snapshot.id}, {snapshot.at}, {snapshot.term}, {snapshot.parts}"
+                f" FROM {tables.lead} WHERE id = 1 AND term = {term}"
+                f" AND (SELECT COUNT(*) FROM {tables.state} WHERE id = {snapshot.id}) = {snapshot.parts} FOR UPDATE"
+            )
+        )
+
+    async def delete_entries(self, term: int, last: int) -> bool:  # noqa: ARG002
+        """Delete one batch of entries, without a fence: reading the leader row would block appends."""
+        return await self._delete(
+            f"{self._tables.log} WHERE log_index <= {last} ORDER BY log_index LIMIT {_DELETE_ENTRIES_MAX}"
+        )
+
+    async def delete_old_snapshots(self, term: int) -> None:  # noqa: ARG002
+        """Delete all snapshots except the latest, and the rows of nodes that are not running."""
+        if latest := await self.find_latest_snapshot():
+            await self._delete(f"{self._tables.states} WHERE log_index < {latest.at}")
+        await self._delete(
+            f"{self._tables.nodes} WHERE IS_USED_LOCK({self._registration.locks.name_node('node')}) IS NULL"
+        )
+
+    async def delete_orphaned_parts(self, term: int, uploading: Collection[int]) -> bool:
+        """Delete one batch of orphaned parts. The fence protects the parts that the next leader uploads."""
+        tables = self._tables
+        return await self._delete(
+            f"{tables.state} WHERE id NOT IN (SELECT id FROM {tables.states})"
+            + "".join(f" AND id <> {snapshot_id}" for snapshot_id in uploading)
+            + f" AND EXISTS (SELECT 1 FROM {tables.lead} WHERE id = 1 AND term = {term} LOCK IN SHARE MODE)"
+            f" ORDER BY id, part LIMIT {_DELETE_PARTS_MAX}"
+        )
+
+    async def _delete(self, rows: str) -> bool:
+        return bool(await self._execute(f"DELETE FROM {rows}", seconds=_MAINTENANCE_TIMEOUT_SECONDS))
+
+
+def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:
+    """Build the statement that inserts entries only if `term` is current.
+
+    FOR UPDATE holds the leader row until the commit. Without it a takeover would not wait, and the entries of the old
+    term could appear after the new leader has read the end of the log.
+    """
+    rows = [b"%d AS i, %d AS s, %b AS d" % (at, len(data), encode_blob(data)) for at, data in enumerate(entries, first)]
+    head = f"INSERT INTO {tables.log} (term, log_index, size, data) SELECT term, ".encode()
+    fence = f" WHERE id = 1 AND term = {term} FOR UPDATE".encode()
+    if len(rows) == 1:  # the usual case, which needs no temporary table
+        return b"".join([head, rows[0], b" FROM ", tables.lead.encode(), fence])
+    joined = b" UNION ALL SELECT ".join(rows)
+    return b"".join([head, b"i, s, d FROM ", tables.lead.encode(), b" JOIN (SELECT ", joined, b") AS e", fence])

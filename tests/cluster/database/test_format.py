@@ -1,0 +1,49 @@
+"""The format that all nodes read."""
+
+import asyncio
+
+import pytest
+from cluster.database.conftest import DatabaseHarness, until
+from support.standby import create_database
+
+from strongroom_cluster.database import connector
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_storage.errors import StoreCorrupt
+
+
+@pytest.fixture
+async def own_harness(harness: DatabaseHarness, database_server) -> DatabaseHarness:
+    """A cluster alone in its database: in PostgreSQL, sessions of another cluster's older nodes would block a new format."""
+    if not harness.is_mysql:
+        harness.url = harness.url.replace("/app?", f"/{await create_database(database_server)}?")
+    return harness
+
+
+async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
+    """Retry until the server has noticed that the sessions of stopped nodes are closed."""
+    leader = await harness.leader()
+    async with asyncio.timeout(20):
+        while not leader.barrier.all_read(LATEST_FORMAT + 1):
+            await leader.log.upgrade_format(node_ids)
+
+
+async def test_a_format_is_in_force_once_every_node_reads_it(own_harness: DatabaseHarness, monkeypatch):
+    harness = own_harness
+    old = await harness.start("old", enters=False)
+    assert old.barrier.all_read(LATEST_FORMAT)
+    assert old.log.members.format == LATEST_FORMAT
+    monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
+    new = await harness.start("new")
+    await harness.leader()
+    await new.log.upgrade_format(["new"])
+    assert not new.barrier.all_read(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
+    await harness.stop("old")
+    await new.log.upgrade_format(["new", "old"])
+    assert not new.barrier.all_read(LATEST_FORMAT + 1), "a stopped node may return as the older version"
+    upgraded = await harness.start("old", enters=False)
+    await upgrade_format(harness, ["new", "old"])
+    await until(lambda: upgraded.barrier.all_read(LATEST_FORMAT + 1))
+    await harness.close()
+    monkeypatch.undo()
+    with pytest.raises(StoreCorrupt, match=f"the database has format {LATEST_FORMAT + 1}"):
+        await harness.start("old")

@@ -1,0 +1,196 @@
+"""The locks and limits that the statements rely on, on a real server."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+
+import pytest
+from cluster.database.conftest import DatabaseHarness, until, write
+
+from strongroom_cluster.database import connector
+from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS, DatabaseUnreachable, StoredSnapshot
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.mysql import node_lock
+from strongroom_cluster.mysql import session as session_module
+from strongroom_cluster.mysql.connection import MySQLConnection
+from strongroom_storage.errors import StorageError
+
+
+@pytest.fixture
+async def sessions(harness: DatabaseHarness) -> AsyncIterator[list]:
+    """Yield the sessions of the nodes a and b."""
+    opened = [await harness.build_dialect().connect(0, name) for name in "ab"]
+    for session in opened:
+        await session.create_tables()
+        await session.register(0, LATEST_FORMAT)
+    yield opened
+    for session in opened:
+        session.terminate()
+    await asyncio.sleep(0)  # let the transports close
+
+
+@contextmanager
+def holding_locks(harness: DatabaseHarness, server, statement: str) -> Iterator[None]:
+    """Run a statement in a transaction that is rolled back after the block."""
+    with server.connect() as connection, connection.cursor() as cursor:
+        connection.begin()
+        cursor.execute(harness.translate_for_mysql(statement))
+        yield
+        connection.rollback()
+
+
+def count_lock_waits(server) -> int:
+    return int(server.sql("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'")[0][1])
+
+
+@pytest.mark.parametrize("count", [1, 3])
+async def test_a_takeover_waits_for_an_append_in_flight(harness, database_server, sessions, count):
+    old, new = sessions
+    term = await old.take_leadership(0, "a:1")
+    await old.renew(term)
+    with holding_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
+        appending = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
+        await until(lambda: count_lock_waits(database_server) == 1)
+        fencing = asyncio.ensure_future(new.raise_term(term))
+        await until(lambda: fencing.done() or count_lock_waits(database_server) == 2)
+        assert not fencing.done()
+    assert await fencing > term
+    assert (await new.find_entry(count)).term == term
+    assert await appending
+    assert not await old.append(term, count + 1, [b"late"] * count)
+    assert (await new.read_leader_row(proves=True)).last_index == count
+
+
+async def test_a_former_leader_changes_nothing(sessions):
+    old, new = sessions
+    term = await old.take_leadership(0, "a:1")
+    await old.put_part(1, 0, b"part")
+    following = await new.raise_term(term)
+    assert not await old.renew(term)
+    assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1))
+    assert not await old.delete_orphaned_parts(term, [])
+    await old.release(term)
+    assert (await new.read_leader_row(proves=False)).holder == "a"
+    assert not await new.commit_snapshot(following, StoredSnapshot(1, 5, term, 2)), "a part is missing"
+    assert not await new.delete_orphaned_parts(following, [1])
+    assert await new.delete_orphaned_parts(following, [2])
+
+
+async def test_leadership_is_free_once_the_session_of_its_term_closes(sessions, monkeypatch):
+    monkeypatch.setattr(session_module, "LEASE_SECONDS", 3600)
+    old, new = sessions
+    term = await old.take_leadership(0, "a:1")
+    assert (await new.read_leader_row(proves=False)).is_connected
+    assert not await new.take_leadership(term, "b:1")
+    old.terminate()
+    async with asyncio.timeout(20):
+        while (await new.read_leader_row(proves=False)).is_connected:
+            await asyncio.sleep(0.005)
+    assert await new.take_leadership(term, "b:1") > term
+
+
+async def test_a_leader_that_is_never_idle_renews_its_lease(harness: DatabaseHarness, monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.database.appends.RENEW_INTERVAL_SECONDS", 3600)
+    await harness.start("a")
+    leader, renewals = await harness.leader(), set()
+    async with asyncio.timeout(20):
+        while len(renewals) < 3:
+            await leader.log.propose(write("k", b"v"))
+            renewals.update(await harness.sql("SELECT renewed FROM {lead}"))
+            await asyncio.sleep(0.05)
+
+
+async def test_a_node_takes_its_lock_again_after_its_connections_were_cut(
+    harness: DatabaseHarness, database_server, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(connector, "DUPLICATE_NODE_WAIT_SECONDS", 0.1)
+    monkeypatch.setattr(node_lock, "PING_INTERVAL_SECONDS", 0.02)
+    await harness.start("a", enters=False)
+    await harness.sql("UPDATE {nodes} SET host = ''")
+    database_server.cut_sessions()
+    async with asyncio.timeout(20):
+        while await harness.sql("SELECT host FROM {nodes}") != [("127.0.0.1",)]:
+            await asyncio.sleep(0.01)
+    twin = DatabaseHarness(tmp_path / "twin", harness.url, harness.table)
+    twin.folder.mkdir()
+    with pytest.raises(StorageError, match='node_id "a" is taken'):
+        await twin.start("a")
+
+
+async def test_compaction_deletes_small_batches_without_locking_the_leader_row(harness, database_server, sessions):
+    session = sessions[0]
+    term = await session.take_leadership(0, "a:1")
+    assert await session.append(term, 1, [b"entry"] * 150)
+    with holding_locks(harness, database_server, "SELECT 1 FROM {lead} FOR UPDATE"):
+        assert await session.delete_entries(term, 140)
+        assert await session.measure_log(0) == 50 * len(b"entry")
+        assert await session.delete_entries(term, 140)
+        assert not await session.delete_entries(term, 140)
+    assert await harness.sql("SELECT min(index) FROM {log}") == [(141,)]
+
+
+async def test_entries_keep_every_byte_and_are_fetched_in_bounded_steps(sessions, monkeypatch):
+    monkeypatch.setattr(session_module, "FETCH_BYTES_MAX", 100_000)
+    writer, reader = sessions
+    entries = [b"'\\", bytes(range(256)) * 400, b"\x00 "]
+    term = await writer.take_leadership(0, "a:1")
+    assert await writer.append(term, 1, entries)
+    steps = [(await reader.fetch_entries(after))[1] for after in (0, 2, 3)]
+    assert [[entry.data for entry in step] for step in steps] == [entries[:2], entries[2:], []]
+
+
+async def test_a_write_is_limited_by_the_packet_size_and_gets_more_time(harness, database_server, monkeypatch):
+    ((packet_bytes,),) = database_server.sql("SELECT @@global.max_allowed_packet")
+    database_server.sql(f"SET GLOBAL max_allowed_packet = {4 << 20}")
+    timeouts, execute = [], MySQLConnection.execute
+
+    async def record(connection, statement, **options):
+        if len(statement) > 1 << 20:
+            timeouts.append(options["seconds"])
+        return await execute(connection, statement, **options)
+
+    monkeypatch.setattr(MySQLConnection, "execute", record)
+    try:
+        await harness.start("a")
+        leader = await harness.leader()
+        with pytest.raises(ProposalRejected, match=f"max_allowed_packet is {4 << 20}"):
+            await leader.log.propose(write("k", bytes(3 << 20)))
+        assert not timeouts, "it was not sent"
+        # Each fits alone, but not together.
+        await asyncio.gather(*(leader.log.propose(write(key, bytes((3 << 20) - 1000))) for key in "ab"))
+        assert len(timeouts) == 2
+        assert min(timeouts) > QUERY_TIMEOUT_SECONDS + 1
+        assert len((await harness.start("b")).backend.get(b"b")) == 9 + (3 << 20) - 1000
+    finally:
+        database_server.sql(f"SET GLOBAL max_allowed_packet = {packet_bytes}")
+
+
+async def test_a_primary_that_becomes_read_only_serves_no_read(harness: DatabaseHarness, database_server):
+    await harness.start("a")
+    leader = await harness.leader()
+    standby = await harness.start("b", enters=False)
+    database_server.sql("SET GLOBAL read_only = ON")
+    try:
+        for store in (leader, standby):
+            with pytest.raises(ProposalRejected):
+                await store.log.read_index()
+        with pytest.raises(StorageError, match="is read-only"):
+            await harness.start("c")
+    finally:
+        database_server.sql("SET GLOBAL read_only = OFF")
+    await harness.stop("a")
+    await harness.start("c")
+    index = await (await harness.leader()).log.propose(write("k", b"v"))
+    assert await standby.log.wait_until_applied(index, 20)
+
+
+async def test_a_read_only_server_counts_as_unreachable(sessions, database_server):
+    term = await sessions[0].take_leadership(0, "a:1")
+    database_server.sql("SET GLOBAL read_only = ON")
+    try:
+        with pytest.raises(DatabaseUnreachable, match="error 1290"):
+            await sessions[0].append(term, 1, [b"entry"])
+    finally:
+        database_server.sql("SET GLOBAL read_only = OFF")
+    assert not sessions[0].is_open

@@ -1,0 +1,41 @@
+"""The suites of the database storage on the oldest and the newest MySQL. `make test` runs them on MariaDB."""
+
+# ruff: noqa: F401, F403 -- pytest collects the imported tests again, with this module's fixtures
+
+from collections.abc import Iterator
+from functools import partial
+
+import pytest
+from cluster.database.conftest import harness
+from cluster.database.test_appends import *
+from cluster.database.test_format import *
+from cluster.database.test_restore import *
+from cluster.database.test_snapshots import *
+from cluster.database.test_store import *
+from cluster.mysql.conftest import database_server
+from cluster.mysql.test_connection import *
+from cluster.mysql.test_session import *
+from node.server.test_migration import test_data_passes_through_every_storage
+from node.storages.test_database import (
+    test_a_raft_snapshot_is_restored_on_a_database,
+    test_three_nodes_over_one_database,
+)
+from node.storages.test_mysql import (
+    test_diagnose_names_unsafe_settings_and_an_unreachable_server,
+    test_the_stanza_of_a_vault_works_unchanged_and_leaves_its_table_alone,
+)
+from support.mysql import MySQL, running_mysql
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module", params=["mysql-8", "mysql"])
+def running_server(request: pytest.FixtureRequest):
+    return partial(running_mysql, environment=request.param)
+
+
+@pytest.fixture(scope="module")
+def mariadb(running_server) -> Iterator[MySQL]:
+    """Give the imported tests MySQL in place of their server."""
+    with running_server() as server:
+        yield server
