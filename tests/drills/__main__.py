@@ -19,11 +19,10 @@ from pathlib import Path
 
 import pytest
 from drills.scenarios import DRILLS as RAFT_DRILLS
-from drills.shared_database import DATABASE_DRILLS, ON_POSTGRESQL
+from drills.shared_database import DATABASE_DRILLS, list_possible_drills
 from drills.stage import Drill, Report, Skipped
 from support.cluster import Cluster
-from support.database_cluster import DatabaseCluster
-from support.postgres import running_postgres
+from support.database_cluster import DATABASES, DatabaseCluster, running_database
 
 DRILLS = RAFT_DRILLS | DATABASE_DRILLS
 LEFT_OUT = "LEFT OUT"
@@ -36,8 +35,8 @@ async def play(
     plan = DRILLS[name]
     folder = Path(tempfile.mkdtemp(prefix="strongroom-drill-"))
     closing = ExitStack()
-    if storage == "postgresql":
-        database = closing.enter_context(running_postgres())
+    if storage in DATABASES:
+        database = closing.enter_context(running_database(storage))
         cluster: Cluster = DatabaseCluster(folder, database.url, nodes)
     else:
         database, cluster = None, Cluster(folder, nodes)
@@ -78,7 +77,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: of the blows")
     parser.add_argument("--short", action="store_true", help="the short form that CI plays")
     parser.add_argument("--nodes", type=int, default=3, help="how many nodes")
-    parser.add_argument("--storage", choices=("raft", "postgresql"), default="raft", help="what the nodes share")
+    parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="what the nodes share")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
     options = parser.parse_args()
     os.environ.setdefault("VAULT_WORKERS", "0")  # several nodes share the cores of one machine
@@ -86,7 +85,7 @@ def main() -> int:
     if unknown:
         parser.error(f"no drill is called {', '.join(sorted(unknown))}")
     reports: dict[str, Report | str] = {}
-    possible = ON_POSTGRESQL if options.storage == "postgresql" else set(RAFT_DRILLS)
+    possible = list_possible_drills(options.storage) if options.storage in DATABASES else set(RAFT_DRILLS)
     if impossible := set(options.drill) - possible:
         parser.error(f"not with storage {options.storage}: {', '.join(sorted(impossible))}")
     usual = [name for name, plan in DRILLS.items() if name in possible and (plan.short or not options.short)]

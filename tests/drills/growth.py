@@ -8,6 +8,8 @@ import asyncpg
 from drills.load import MOUNT
 from drills.stage import Drill
 from support.cluster import Cluster, Node
+from support.mysql_server import MySQLServer
+from support.postgres import Postgres
 
 from benchmarks.macro import generator
 
@@ -41,25 +43,34 @@ def store_bytes(node: Node) -> int:
     return file.stat().st_blocks * 512
 
 
+async def measure_tables(database: Postgres | MySQLServer) -> int:
+    """Return the size of the storage's tables on disk."""
+    if isinstance(database, MySQLServer):
+        return sum(file.stat().st_size for file in (database.home / "data" / "vault").glob("*.ibd"))
+    connection = await asyncpg.connect(database.url)
+    try:
+        return await connection.fetchval(TABLES)
+    finally:
+        await connection.close()
+
+
 async def grow(drill: Drill) -> None:
     """A fifth of the writes makes secrets, and the others replace all of them four times: the tables end to grow."""
     cluster, count = drill.cluster, drill.times * WRITES // ROUNDS
-    assert drill.database is not None, "this drill is for storage postgresql"
+    assert drill.database is not None, "this drill needs a database storage"
     leader = await drill.leader()
     cluster.root(leader, "POST", f"sys/mounts/{MOUNT}", {"type": "kv"})
-    connection = await asyncpg.connect(drill.database.url)
     peaks = []
     for number in range(ROUNDS):
         send = asyncio.to_thread(generator.send_all, leader.host, leader.port, requests(cluster, count), CONNECTIONS)
         sending, peak = asyncio.ensure_future(send), 0
         while not sending.done():
             await asyncio.wait([sending], timeout=LOOK_SECONDS)
-            peak = max(peak, await connection.fetchval(TABLES))
+            peak = max(peak, await measure_tables(drill.database))
         if sending.result().bad:
             raise AssertionError(f"not every write was acknowledged: {sending.result().bad}")
         peaks.append(peak)
         drill.say(f"{number + 1}/{ROUNDS}: tables at most {peak >> 20} MiB, store {store_bytes(leader) >> 20} MiB")
-    await connection.close()
     share = max(peaks) / store_bytes(leader)
     drill.report.figures |= {
         "writes": ROUNDS * count,

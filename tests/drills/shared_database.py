@@ -8,11 +8,25 @@ from drills.growth import grow
 from drills.load import loaded
 from drills.stage import REST_SECONDS, Drill, Plan
 from support.database_cluster import DatabaseCluster
+from support.mysql_server import MySQLServer
 from support.postgres import Postgres
 from support.standby import Standby, standby_of
 
 STANDBYS: dict[int, Standby] = {}
 """By the port of their primary."""
+
+
+async def terminate_sessions(database: Postgres | MySQLServer) -> int:
+    """Terminate the sessions of all nodes, and return their number."""
+    if isinstance(database, MySQLServer):
+        return await asyncio.to_thread(database.cut_sessions)
+    connection = await asyncpg.connect(database.url)
+    try:
+        return await connection.fetchval(
+            "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name LIKE 'strongroom%'"
+        )
+    finally:
+        await connection.close()
 
 
 async def cut_sessions(drill: Drill) -> None:
@@ -22,11 +36,7 @@ async def cut_sessions(drill: Drill) -> None:
         for number in range(drill.times):
             await asyncio.sleep(REST_SECONDS)
             began = time.monotonic()
-            connection = await asyncpg.connect(database_of(drill).url)
-            cut = await connection.fetchval(
-                "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name LIKE 'strongroom%'"
-            )
-            await connection.close()
+            cut = await terminate_sessions(database_of(drill))
             gaps.append(await drill.first_write(load, began))
             drill.say(f"{number + 1}/{drill.times}: {cut} sessions, {gaps[-1] * 1000:.0f} ms")
     drill.report.gaps("cut to acknowledged write", gaps)
@@ -47,6 +57,23 @@ async def restart_database(drill: Drill) -> None:
             gaps.append(await drill.first_write(load, began))
             drill.say(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
     drill.report.gaps("crash to acknowledged write", gaps)
+    drill.report.clients(load)
+
+
+async def wipe_all(drill: Drill) -> None:
+    """Kill all nodes under load, delete their directories, and start them again."""
+    gaps = []
+    async with loaded(drill.cluster) as load:
+        for number in range(drill.times):
+            await asyncio.sleep(REST_SECONDS)
+            for node in drill.cluster:
+                drill.cluster.kill(node)
+                drill.cluster.wipe(node)
+            began = time.monotonic()
+            await drill.start(*drill.cluster)
+            gaps.append(await drill.first_write(load, began))
+            drill.say(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
+    drill.report.gaps("start to acknowledged write", gaps)
     drill.report.clients(load)
 
 
@@ -74,17 +101,23 @@ async def promote_standby(drill: Drill) -> None:
     drill.report.clients(load)
 
 
-def database_of(drill: Drill) -> Postgres:
-    assert drill.database is not None, "this drill is for storage postgresql"
+def database_of(drill: Drill) -> Postgres | MySQLServer:
+    assert drill.database is not None, "this drill needs a database storage"
     return drill.database
 
 
 DATABASE_DRILLS = {
     "cut-sessions": Plan(cut_sessions, 50, 3),
     "restart-database": Plan(restart_database, 5, 1),
+    "wipe-all": Plan(wipe_all, 5, 1),
     "promote-standby": Plan(promote_standby, 1, 0, prepare_standby),
     "grow": Plan(grow, 1000, 0),
 }
-ON_POSTGRESQL = set(DATABASE_DRILLS) | {
+_ON_DATABASES = set(DATABASE_DRILLS) | {
     "kill-leader", "kill-follower", "kill-all", "pause-leader", "step-down", "rolling-restart", "crowd", "compare-and-set", "snapshot-restore",
 }  # fmt: skip
+
+
+def list_possible_drills(database: str) -> set[str]:
+    """Return the drills for a database. Only PostgreSQL's connection string can name a second server."""
+    return _ON_DATABASES if database == "postgresql" else _ON_DATABASES - {"promote-standby"}

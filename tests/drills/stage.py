@@ -13,6 +13,7 @@ from drills.history import Fate, Operation
 from drills.load import Load
 from drills.network import Network
 from support.cluster import Cluster, Node
+from support.mysql_server import MySQLServer
 from support.postgres import Postgres
 from support.tiny_disk import TinyDisk
 
@@ -59,7 +60,7 @@ class Drill:
     say: Callable[[str], None] = lambda _line: None
     network: Network | None = None
     disks: dict[str, TinyDisk] = field(default_factory=dict)
-    database: Postgres | None = None  # what all nodes share, if it is one
+    database: Postgres | MySQLServer | None = None  # what all nodes share, if it is one
     closing: ExitStack = field(default_factory=ExitStack)
     seed: int = 0  # of drills that choose their blows
     seconds: float = math.inf  # for all blows of a drill that may take hours
