@@ -23,6 +23,7 @@ PROGRAMS = {
     "search": "benchmarks.macro.search",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",
+    "storages": "benchmarks.macro.storages",
     "storm": "benchmarks.macro.storm",
     "templates": "benchmarks.micro.templates",
     "verify": "benchmarks.macro.verify",
