@@ -33,7 +33,7 @@ class TestOpenBao(ImportSuite):
         with running_api(BAO) as api:
             yield api
 
-    def test_a_namespace_is_imported_alone(self, source, target, tmp_path):
+    def test_a_namespace_is_imported_alone_into_a_namespace(self, source, target, tmp_path):
         source.post("sys/namespaces/team")
         team = API(source.address, source.token, namespace="team")
         team.mount_kv("kv")
@@ -41,10 +41,18 @@ class TestOpenBao(ImportSuite):
         source.post("secret/data/outside", data={"k": MARKED})
         assert "sys/namespaces/team/" in list_paths(Importer(source, target, tmp_path).run(code=2), "omitted")
 
-        Importer(team, target, tmp_path).run("-yes", "-from-namespace=team")
+        fill_auth(team)
+        team.mount_kv("secret")
+        entity = fill_identity(team)
+        target.post("sys/namespaces/new")
+        tenant = API(target.address, target.token, namespace="new")
 
-        assert read_history(target, "kv", "a") == read_history(team, "kv", "a")
-        assert target.get("secret/metadata/outside") is None
+        Importer(team, target, tmp_path).run("-yes", "-from-namespace=team", "-namespace=new")
+
+        assert read_history(tenant, "kv", "a") == read_history(team, "kv", "a")
+        assert tenant.get("identity/group/name/inner")["member_entity_ids"] == [entity.partition(".")[0]]
+        assert tenant.get("secret/metadata/outside") is None
+        assert "kv/" not in target.get("sys/mounts")
 
     def test_a_history_above_the_transaction_limit_arrives(self, source, target, tmp_path):
         for number in range(10):

@@ -48,5 +48,5 @@ class TestVault(ImportSuite):
         assert "does not return secret" in list_paths(report, "omitted")["auth/radius/config"]
         assert target.get("auth/ldap/config")["userdn"] == "ou=people"
         assert not [entry for entry in report["omitted"] if "does not have" in entry["reason"]]
-        for path in ("auth/okta/groups/eng", "consul/roles/app"):
+        for path in ("auth/okta/groups/eng", "consul/roles/app", "kubernetes/roles/app", "ldap/role/app"):
             assert target.get(path) is not None

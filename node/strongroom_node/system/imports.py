@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.manager import MountManager
 from strongroom_node.engines.identity import imported
 from strongroom_node.engines.kv.catalog import is_versioned_mount
 from strongroom_node.engines.kv.history import parse_history, replace_history
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 OBJECT_BYTES_MAX: Final = 7 << 20
 """One object is one transaction, of at most 8 MiB. The CLI sends a longer history in several requests."""
 
-_KEY_PURPOSE: Final = b"import state fingerprints"
+_KEY_PURPOSE: Final = b"import state fingerprints "
 _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
 
 
@@ -59,7 +58,7 @@ async def read_support(engine: "SystemEngine", _request: Request) -> Response:
             "auth_types": parts.plugins.list_names("auth"),
             "secret_types": [*parts.plugins.list_names("secret"), *LEGACY_TYPES],
             "default_policy": DEFAULT_TEXT,
-            "fingerprint_key": parts.tokens.derive_key(_KEY_PURPOSE).hex(),
+            "fingerprint_key": parts.tokens.derive_key(_KEY_PURPOSE + parts.namespace.id.encode()).hex(),
         }
     )
 
@@ -120,7 +119,7 @@ async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
         raise BadRequest("accessor must look like auth_userpass_1a2b3c4d")
     if parts.mounts.get_by_accessor(accessor) is not None:
         raise BadRequest(f"the accessor {accessor} is already in use")
-    await MountManager(parts).enable(msgspec.structs.replace(mount, accessor=accessor))
+    await engine.moves.enable(msgspec.structs.replace(mount, accessor=accessor))
 
 
 async def _authorize_identity(parts: Components, request: Request, kind: str) -> "IdentityEngine":

@@ -167,3 +167,19 @@ async def test_an_invalid_transit_key_is_rejected_without_its_material_in_the_er
     error = await node.refusal("update", "sys/import/transit-key/transit/k", key=key)
     assert isinstance(error, BadRequest)
     assert "marked" not in str(error)
+
+
+@pytest.mark.parametrize("kind", ["entity", "group"])
+async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
+    await node.ask("update", "sys/namespaces/a")
+    await node.ask("update", f"sys/import/{kind}/{FIRST}", name="outer")
+    assert "parent namespace" in str(await node.refusal("update", f"a/sys/import/{kind}/{FIRST}", name="inner"))
+    await node.ask("update", f"a/sys/import/{kind}/{SECOND}", name="inner")
+    assert isinstance(await node.refusal("read", f"identity/{kind}/id/{SECOND}"), NotFound)
+
+
+async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprint_key(node):
+    await node.ask("update", "sys/namespaces/a")
+    assert "not in a KV version 2 mount" in str(await node.refusal("update", f"a/{PATH}", history=HISTORY))
+    keys = {(await node.ask("read", f"{prefix}sys/import")).data["fingerprint_key"] for prefix in ("", "a/")}
+    assert len(keys) == 2

@@ -5,7 +5,19 @@ from strongroom_node.cli.importer.collection import Collection, Migration, Recor
 from strongroom_node.cli.importer.servers import ReadOnlyServer
 
 
-class IdentityRecords(Collection):
+def _strip_namespace(record_id: str) -> str:
+    """Remove the suffix that OpenBao gives to an ID in a namespace. The target's IDs are plain UUIDs."""
+    return record_id.partition(".")[0]
+
+
+class _IdentityCollection(Collection):
+    """Items whose names are the source's IDs."""
+
+    def _build_path(self, server: ReadOnlyServer, name: str) -> str:
+        return self.folder + (name if server is self.migration.source else _strip_namespace(name))
+
+
+class IdentityRecords(_IdentityCollection):
     """Entities or groups, with their aliases but without memberships. `record_type` is `entity` or `group`."""
 
     def __init__(self, migration: Migration, kind: str, record_type: str) -> None:
@@ -14,9 +26,9 @@ class IdentityRecords(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read what an operator sets. An alias's `metadata` is left out, because every login rewrites it."""
-        record = await server.read(self.folder + name)
-        if record is None or record["id"] != name:  # the ID of a merged entity resolves to another
-            return None
+        record = await server.read(self._build_path(server, name))
+        if record is None or _strip_namespace(record["id"]) != _strip_namespace(name):
+            return None  # the ID of a merged entity resolves to another
         aliases = [
             drop_empty(
                 {field: alias.get(field) for field in ("id", "name", "mount_accessor", "custom_metadata", "local")}
@@ -34,9 +46,12 @@ class IdentityRecords(Collection):
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the aliases' accessors, and drop the aliases of auth methods that are not imported."""
         accessors, aliases = self.migration.accessors, []
+        if name != _strip_namespace(name):
+            self.omit(name, "the ID's namespace suffix: move secrets whose paths contain the ID with kv move")
         for alias in source.get("aliases", ()):
             if alias["mount_accessor"] in accessors:
-                aliases.append({**alias, "mount_accessor": accessors[alias["mount_accessor"]]})
+                accessor = accessors[alias["mount_accessor"]]
+                aliases.append({**alias, "id": _strip_namespace(alias["id"]), "mount_accessor": accessor})
             else:
                 self.omit(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
         return drop_empty({**source, "aliases": aliases}), target
@@ -44,10 +59,14 @@ class IdentityRecords(Collection):
     async def write(self, name: str, source: Body, target: Body | None, _intend: RecordIntent) -> None:
         """Create or replace the record under its ID."""
         wanted, _ = await self.project(name, source, target)
-        await self.migration.target.write(f"sys/import/{self._record_type}/{name}", wanted)
+        await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", wanted)
+
+    async def delete(self, name: str) -> None:
+        """Delete the record."""
+        await super().delete(_strip_namespace(name))
 
 
-class GroupMembers(Collection):
+class GroupMembers(_IdentityCollection):
     """The members of groups. They are written after all groups, which may contain each other."""
 
     def __init__(self, migration: Migration) -> None:
@@ -59,14 +78,18 @@ class GroupMembers(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the members. Those of an external group are left out, because each login sets them."""
-        group = await server.read(self.folder + name)
+        group = await server.read(self._build_path(server, name))
         if group is None:
             return None
         fields = ("member_group_ids",) if group["type"] == "external" else ("member_group_ids", "member_entity_ids")
-        members = {field: sorted(group.get(field) or ()) for field in fields}
+        members = {field: sorted(map(_strip_namespace, group.get(field) or ())) for field in fields}
         return members if any(members.values()) else None
+
+    async def write(self, name: str, source: Body, target: Body | None, intend: RecordIntent) -> None:
+        """Replace the members."""
+        await super().write(_strip_namespace(name), source, target, intend)
 
     async def delete(self, name: str) -> None:
         """Remove all members."""
         members = await self.read(self.migration.target, name)
-        await self.migration.target.write(self.folder + name, {field: [] for field in members or ()})
+        await self.migration.target.write(self.folder + _strip_namespace(name), {field: [] for field in members or ()})
