@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.expiration.lease import Lease, PendingCreation, encode_lease, generate_lease_id
-from strongroom_node.expiration.owners import describe_origin
+from strongroom_node.expiration.owners import GUEST_ORIGIN, describe_origin
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Write
 from strongroom_node.sdk.request import Request
@@ -53,6 +53,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         last_moment = owner.expire_time
         expire_time, ttl = min(expire_time, last_moment), min(ttl, last_moment - now)
     path = request.path.rstrip("/")
+    is_guest = owner.namespace != request.resolved_namespace.token_home
     lease = Lease(
         id=generate_lease_id(path, now) + request.resolved_namespace.suffix,
         path=path,
@@ -67,7 +68,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         last_moment=last_moment,
         renewable=secret.renewable,
         due=expire_time,
-        batch_origin=describe_origin(owner) if owner.type == "batch" else None,
+        batch_origin=(GUEST_ORIGIN if is_guest else describe_origin(owner)) if owner.type == "batch" else None,
     )
     return lease, granted.warnings
 

@@ -16,6 +16,9 @@ from strongroom_node.sdk.token import TokenEntry
 UNKNOWN_ID: Final = "unknown"
 HOUR_SECONDS: Final = 3600.0
 
+GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
+"""A tenant must not learn an ancestor's roles or policies, whose names would also mean something else to it."""
+
 _TOKEN_STORE: Final = "auth/token/"
 _ROLE_KEYS: Final = ("role_name", "role", "cert_name")
 """The token metadata in which auth methods name the role of a login."""
@@ -44,6 +47,8 @@ def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
 
     Callers of the token store choose their metadata freely, so a role in there is not believed.
     """
+    if entry.type == "shadow":
+        return GUEST_ORIGIN
     role = entry.role
     if not role and not entry.path.startswith(_TOKEN_STORE):
         role = next((entry.meta[key] for key in _ROLE_KEYS if entry.meta.get(key)), "")

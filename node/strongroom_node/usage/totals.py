@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.expiration.owners import Owner
+from strongroom_node.expiration.owners import GUEST_ORIGIN, Owner
 
 LOGIN: Final = "login"
 """The pseudo-operation that counts the tokens that logins issued."""
@@ -46,8 +46,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 
 ANONYMOUS: Final = Caller()
 
-GUEST: Final = Caller(label="token of an ancestor namespace")
-"""A tenant must not learn an ancestor's roles or policies, whose names would also mean something else to it."""
+GUEST: Final = Caller(*GUEST_ORIGIN)
 
 
 class PathKind(IntEnum):

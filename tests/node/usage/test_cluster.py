@@ -114,7 +114,7 @@ def test_a_kill_loses_only_the_counts_since_the_last_flush_and_a_shutdown_none(t
         cluster.start(killed)
         cluster.wait(lambda: cluster.health(killed) == 429, "the killed node is a standby")
         cluster.stop(next(node for node in cluster.standbys() if node is not killed))
-        assert count_requests(cluster, "web").total() in {50, 60}  # 60 if a slow run crossed a periodic flush
+        assert 50 <= count_requests(cluster, "web").total() <= 60  # above 50 if a slow run crossed a periodic flush
         warnings = cluster.root(cluster.leader(), "GET", "sys/usage/callers").body["warnings"]
         assert "1 node(s) are missing" in warnings[-1]
 

@@ -1,7 +1,7 @@
 """A namespace's usage tools see only that namespace, and its counters go with it."""
 
 import pytest
-from support.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.namespaces import Accounts, create_namespaces, create_token, list_keys, run_due_work
 from support.node import running_node
 from support.usage import pass_time, rule, send
 
@@ -13,6 +13,7 @@ READ = rule("kv/*", "read")
 @pytest.fixture
 async def node():
     async with running_node() as running:
+        Accounts().install(running)
         running.ids = await create_namespaces(running, "a", "b")
         for name in "ab":
             await running.ask("update", f"{name}/sys/mounts/kv", type="kv")
@@ -48,6 +49,17 @@ async def test_a_tenant_sees_its_own_requests_and_no_name_of_another_namespace(n
     assert "ancestor namespaces" in reports["try"].warnings[-1]
     assert {denial["reason"] for denial in reports["denials"].data["denials"]} == {"missing_capability", "unknown"}
     assert reports["stale"].data["results"] == []
+
+
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+async def test_the_leases_of_a_guest_do_not_name_it(node, token_type):
+    await node.ask("update", "a/sys/mounts/accounts", type="accounts")
+    guest = await create_token(node, "", rule("a/accounts/creds", "read"), "marked", type=token_type)
+    await node.ask("read", "a/accounts/creds", guest)
+    callers = (await node.ask("read", "a/sys/usage/callers")).data["callers"]
+    owners = (await node.ask("list", "a/sys/leases/owners")).data["key_info"].values()
+    assert [(caller["name"], caller["live_secrets"]) for caller in callers] == [("token of an ancestor namespace", 1)]
+    assert [owner["name"] for owner in owners] == ["token of an ancestor namespace"]
 
 
 async def test_a_change_that_reaches_into_a_child_is_not_reported_as_safe(node):
