@@ -6,11 +6,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
 
+import structlog
+
 from strongroom_node.sdk.cloud.azure import AzureClient, require_text
-from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
 from strongroom_node.sdk.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.errors import RequestError, SystemRejected
-from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey
 
 CALL_TIMEOUT_SECONDS: Final = 30.0
@@ -19,7 +21,9 @@ CALL_TIMEOUT_SECONDS: Final = 30.0
 ALGORITHM: Final = "RSA-OAEP-256"
 
 _VERSION: Final = re.compile(r"[0-9A-Za-z]{1,64}")
+_LOGIN_CODE: Final = re.compile(r"AADSTS\d+")
 _INVALID_RESPONSE: Final = "the response is not a valid Key Vault response"
+_log = structlog.get_logger("seal")
 
 
 class AzureKeyService:
@@ -50,8 +54,7 @@ class AzureKeyService:
                 if error.status not in {400, 404}:
                     raise
                 await self._fetch_latest_version()  # a deleted key can be recovered, so that must raise SealRefused
-                message = f"the stored key was not wrapped by a version of {self._key_url}, or was changed"
-                raise UnwrapFailed(f"{message} ({error.code or error.status})") from None
+                raise UnwrapFailed("the stored key was not wrapped by a version of this key, or was changed") from None
 
     async def run(self) -> None:
         """Do nothing: access tokens are replaced on demand."""
@@ -80,14 +83,25 @@ class AzureKeyService:
 
 @asynccontextmanager
 async def _translate_errors() -> AsyncIterator[None]:
+    """Raise seal errors. The seal status shows them without a token, so Azure's own message goes only to the log."""
     try:
         async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
             yield
-    except (CloudError, SystemRejected) as error:
-        raise SealRefused(error.messages[0]) from None
     except RequestError as error:
-        raise SealUnavailable(error.messages[0]) from None
+        _log.warning("call to Azure Key Vault failed", error=error.messages[0])
+        raise _classify_error(error) from None
     except Base64Invalid:
         raise SealUnavailable(_INVALID_RESPONSE) from None
     except TimeoutError:
         raise SealUnavailable(f"no response from Azure within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
+
+
+def _classify_error(error: RequestError) -> SealError:
+    if isinstance(error, CloudError):
+        return SealRefused(f"Key Vault rejected the call: {error.code if error.code.isalnum() else error.status}")
+    if isinstance(error, SystemRejected):
+        code = _LOGIN_CODE.search(error.messages[0])
+        return SealRefused("the login to Azure failed" + (f": {code[0]}" if code else ""))
+    if isinstance(error, CloudThrottled):
+        return SealUnavailable("Azure is throttling the calls")
+    return SealUnavailable("Azure is unreachable, or responds with server errors")

@@ -4,6 +4,7 @@ import math
 import re
 
 import pytest
+from structlog.testing import capture_logs
 from support.fake_azure import TENANT
 from support.operator import Operator
 from support.seal_suite import KEY, SealSuite
@@ -84,7 +85,7 @@ async def test_throttling_is_retried_and_named_if_it_lasts(azure, seal):
     azure.throttle_every = 3
     assert (await seal.health()).is_healthy
     azure.throttle_every = 1
-    with pytest.raises(SealUnavailable, match=r"unseal.vault.azure.net\) throttled"):
+    with pytest.raises(SealUnavailable, match="throttling"):
         await seal.wrap(KEY)
 
 
@@ -96,9 +97,10 @@ async def test_what_an_operator_can_repair_is_not_taken_for_a_foreign_key(vault,
     with pytest.raises(SealRefused, match="KeyDisabled"):
         await seal.unwrap(blob)
     vault.allow(application, "keys/get")
-    with pytest.raises(SealRefused, match="unwrapKey permission"):
+    with capture_logs() as logs, pytest.raises(SealRefused, match=r"^Key Vault rejected the call: ForbiddenByPolicy$"):
         await seal.unwrap(blob)
-    with pytest.raises(SealRefused, match="Invalid client secret"):
+    assert "unwrapKey permission" in logs[0]["error"]
+    with pytest.raises(SealRefused, match=r"^the login to Azure failed: AADSTS7000215$"):
         await create_seal(KIND, settings | {"client_secret": "expired"}).unwrap(blob)
 
 
@@ -124,6 +126,11 @@ async def test_a_stored_key_cannot_name_another_key(azure, seal, key_id):
 def test_an_invalid_stanza_names_the_setting(change, message):
     with pytest.raises(SealConfigInvalid, match=message):
         create_seal(KIND, {"vault_name": "unseal", "key_name": "root"} | change)
+
+
+async def test_the_public_reason_of_an_outage_names_no_host(azure, seal):
+    azure.inject("unseal.vault", times=math.inf)
+    assert (await seal.health()).reason == "Azure is unreachable, or responds with server errors"
 
 
 def test_variables_take_precedence_over_the_stanza():
