@@ -12,10 +12,22 @@ from strongroom_node.sdk.response import Response
 RETRIES_MAX: Final = 100
 """More retries cannot fit into a request of 90 seconds."""
 
+_NANOSECONDS: Final = 1_000_000_000
+
+
+class _Delay(SignedDuration):
+    """A delay that a read returns in nanoseconds, as Terraform expects from Vault. Such a value can be written back."""
+
+    __slots__ = ()
+
+    def coerce(self, value: Any) -> Any:
+        is_read_back = isinstance(value, int) and _NANOSECONDS <= abs(value) < 1 << 63
+        return SignedDuration.coerce(self, value // _NANOSECONDS if is_read_back else value)
+
 
 def _describe_config(config: Config) -> dict[str, Any]:
-    names = ("resource", "max_retries", "retry_delay", "max_retry_delay")
-    return config.describe() | {name: getattr(config, name) for name in names}
+    delays = {name: int(getattr(config, name)) * _NANOSECONDS for name in ("retry_delay", "max_retry_delay")}
+    return config.describe() | delays | {"resource": config.resource, "max_retries": config.max_retries}
 
 
 async def _write_config(engine: AzureAuthEngine, request: Request) -> Response | None:
@@ -37,8 +49,8 @@ PATHS = CONFIG.paths(
         **CONFIG_FIELDS,
         "resource": Text("Audience that tokens must have, such as https://management.azure.com/.", common=True),
         "max_retries": Int("How often a throttled or failed call to Azure is retried.", default=3),
-        "retry_delay": SignedDuration("Delay before the first retry. It doubles with each retry.", default=4),
-        "max_retry_delay": SignedDuration("Longest delay before a retry.", default=60),
+        "retry_delay": _Delay("Delay before the first retry. It doubles with each retry.", default=4),
+        "max_retry_delay": _Delay("Longest delay before a retry.", default=60),
     },
     describe=_describe_config,
     write=_write_config,

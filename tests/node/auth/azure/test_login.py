@@ -224,6 +224,9 @@ async def test_failures_of_azure_name_their_cause(node, azure, vm, permit):
     azure.throttle_every, azure.clock.sleeps = 0, []
     azure.inject("virtualMachines", status=429, times=math.inf)
     await node.ask("update", "auth/azure/config", max_retries=4, retry_delay=1, max_retry_delay=5)
+    config = (await node.ask("read", "auth/azure/config")).data
+    assert config["max_retry_delay"] == 5_000_000_000
+    await node.ask("update", "auth/azure/config", **config)
     with pytest.raises(SystemUnreachable, match="throttled"):
         await log_in(node, token, vm_name="web")
     assert azure.clock.sleeps == [1, 2, 4, 5]
