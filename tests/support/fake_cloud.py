@@ -15,6 +15,7 @@ import tempfile
 import threading
 import time
 import traceback
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -120,7 +121,7 @@ class Fault:
     hits: int = 0
 
 
-class FakeCloud:
+class FakeCloud(ABC):
     """One cloud's state and faults. A subclass sets `hosts` and implements `handle`, which runs under a lock."""
 
     hosts: tuple[str, ...] = ()
@@ -142,8 +143,9 @@ class FakeCloud:
         self.faults: list[Fault] = []
         self.lock = threading.RLock()
 
+    @abstractmethod
     def handle(self, request: CloudRequest) -> CloudResponse:
-        raise NotImplementedError
+        """Return or raise the response to a request."""
 
     def build_error(self, status: int, message: str) -> CloudResponse:
         """Return an injected error. A subclass overrides this with its cloud's format."""

@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from strongroom_client import azure_host
+from strongroom_client.auth import azure_host
 from strongroom_client.auth.method import LoginMethod, send_login
 from strongroom_client.auth.requests import LoginRequest, build_login
 from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
-from strongroom_client.azure_host import AzureIdentityUnreachable, fetch_host_token
+from strongroom_client.auth.azure_host import AzureIdentityUnreachable, fetch_host_token
 from strongroom_client.errors import CredentialsUnavailable
 from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
