@@ -34,13 +34,13 @@ LEFT_OUT = (
     "/aws/(config/root|config/rotate-root|creds|sts|static-roles|static-creds)(/|$)",
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
     "/consul/(config/access|creds)(/|$)",
-    "/auth/azure/(login|rotate-root)$",
+    "/azure/(login|rotate-root|creds/{name}|roles/{name})$",
     "^/(kubernetes|ldap)/config$",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
 METHODS = ("approle", "aws", "azure", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
-ENGINES = ("aws", "consul", "database", "kubernetes", "ldap", "pki", "rabbitmq", "ssh", "totp", "transit")
+ENGINES = ("aws", "azure", "consul", "database", "kubernetes", "ldap", "pki", "rabbitmq", "ssh", "totp", "transit")
 
 
 @pytest.fixture

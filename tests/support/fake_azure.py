@@ -58,6 +58,7 @@ class FakeAzure(FakeCloud):
         self.arm = FakeResourceManager(self, SUBSCRIPTION)
         self.key_vaults = FakeKeyVaults(self, TENANT)
         self.signing_key = create_signing_key()
+        self.tenants = {TENANT}
         self.instance = {}
         """What IMDS reports about the virtual machine."""
         self.host_identities = []
@@ -157,7 +158,7 @@ class FakeAzure(FakeCloud):
         return services.get(request.host, self.key_vaults).handle(request)
 
     def _require_tenant(self, tenant):
-        if tenant != TENANT:
+        if tenant not in self.tenants:
             raise _reject_login(400, "invalid_tenant", f"AADSTS90002: Tenant '{tenant}' not found.")
 
     def _describe_tenant(self, request, tenant, version):

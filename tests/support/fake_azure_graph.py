@@ -104,6 +104,7 @@ class FakeGraph:
             raise self._azure.reject(401, "InvalidAuthenticationToken", "Access token validation failure.")
         routes = (
             ("PATCH", r"/v1.0/applications\(uniqueName='([^']+)'\)", self._upsert_application),
+            ("PATCH", "/v1.0/applications/([^/]+)", self._update_application),
             ("POST", "/v1.0/servicePrincipals", self._create_principal),
             ("GET", r"/v1.0/(applications|servicePrincipals)\((uniqueName|appId)='([^']+)'\)", self._read_by_key),
             ("GET", "/v1.0/(applications|groups)/([^/]+)", self._read),
@@ -167,6 +168,12 @@ class FakeGraph:
             raise self._azure.reject(400, "Request_BadRequest", "A property of the application is invalid.")
         properties = {**request.json, "uniqueName": name, "appId": _create_id()}
         return CloudResponse(201, self._add("applications", properties, caller).describe())
+
+    def _update_application(self, request, caller, object_id):
+        application = self._require("applications", object_id)
+        self._authorize(caller, "applications", application)
+        application.properties = application.properties | request.json
+        return CloudResponse(204)
 
     def _create_principal(self, request, caller):
         self._authorize(caller, "servicePrincipals")

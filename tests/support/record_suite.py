@@ -120,6 +120,7 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "role/{name+}": {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"},
         "static-role/{name+}": "the directory is searched for the account",
     },
+    "secrets/azure": {"roles/{name}": "its names are resolved in Azure"},
     "ssh": {
         "config/ca": "written once, until it is deleted",
         "config/zeroaddress": "names roles that must be there",

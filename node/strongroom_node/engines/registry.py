@@ -7,6 +7,7 @@ from strongroom_node.sdk.engine import EngineType
 
 BUILTIN: Final[dict[str, str]] = {
     "aws": "strongroom_node.engines.aws",
+    "azure": "strongroom_node.engines.azure",
     "consul": "strongroom_node.engines.consul",
     "cubbyhole": "strongroom_node.engines.cubbyhole",
     "database": "strongroom_node.engines.database",

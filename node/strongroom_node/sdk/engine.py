@@ -110,3 +110,9 @@ class EngineType:
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
     built_in_mount_only: bool = False
     help: str = ""
+    tear_down: Callable[[Any], Awaitable[None]] | None = None
+    """Deletes the external objects that have no lease, when the mount is disabled and its leases are revoked.
+
+    It must be idempotent, and leave records that are valid if the mount is restored. A RequestError is logged, and the
+    mount is disabled anyway, so its message should name what remains.
+    """

@@ -17,7 +17,6 @@ SCHEMAS = {"resource": "resource_schemas", "data": "data_source_schemas", "ephem
 MISSING_ENGINES = {
     "ad": ["ad_*"],
     "alicloud": ["alicloud_secret_*", "alicloud_access_credentials"],
-    "azure": ["azure_secret_*", "azure_*_credentials"],
     "gcp": ["gcp_secret_*", "gcp_oauth2_access_token", "gcp_service_account_key"],
     "mongodbatlas": ["mongodbatlas_*"],
     "nomad": ["nomad_*"],
@@ -29,7 +28,17 @@ EXCLUSIONS = {
     "Strongroom lacks the engine": [pattern for patterns in MISSING_ENGINES.values() for pattern in patterns],
     "Strongroom lacks the auth method": [pattern for patterns in MISSING_AUTH_METHODS.values() for pattern in patterns],
     "engines and auth methods of Vault Enterprise": [
-        *("keymgmt_*", "kmip_*", "os_secret_*", "pki_external_ca_*", "saml_*", "scep_*", "spiffe_*", "transform_*"),
+        *(
+            "azure_*static*",
+            "keymgmt_*",
+            "kmip_*",
+            "os_secret_*",
+            "pki_external_ca_*",
+            "saml_*",
+            "scep_*",
+            "spiffe_*",
+            "transform_*",
+        ),
     ],
     "features of Vault Enterprise": [
         *("config_ui_custom_message", "egp_policy", "managed_keys", "mfa_*", "namespace*", "quota_lease_count"),
@@ -37,6 +46,10 @@ EXCLUSIONS = {
         *("pki_secret_backend_config_cmpv2", "pki_secret_backend_config_est", "pki_secret_backend_config_scep"),
     ],
     "external Go plugins, which Strongroom does not run": ["plugin", "plugin_pinned_version", "plugin_runtime*"],
+    "they call Azure, which is a fake only in the engine's own tests": [
+        "azure_secret_backend_role",
+        "azure_access_credentials",
+    ],
     "the provider verifies the credentials at the real AWS and takes no endpoint; the ephemeral resource is tested": [
         "data.aws_access_credentials"
     ],

@@ -59,6 +59,7 @@ NOT_IMPORTED = {
     "vault_aws_secret_backend": {"secret_key"},
     "vault_consul_secret_backend": {"bootstrap", "ca_cert", "client_cert", "client_key", "token"},
     "vault_azure_auth_backend_config": {"client_secret"},
+    "vault_azure_secret_backend": {"client_secret"},
     "vault_database_secret_backend_connection": {"password", "password_wo_version", "private_key", "verify_connection"},
     "vault_database_secrets_mount": {"engine_count", "password", "verify_connection"},
     "vault_gcp_auth_backend": {"credentials"},

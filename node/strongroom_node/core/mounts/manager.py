@@ -9,7 +9,7 @@ import structlog
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.mount import Mount
 
 STATUSES_MAX = 100
@@ -43,6 +43,7 @@ class MountManager:
         parts = self._parts
         tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
+        await self._tear_down(mount)
         if mount.is_auth:
             await parts.identity.delete_mount_aliases(mount.accessor)
             parts.lockout.delete_for_mount(mount.accessor)
@@ -76,6 +77,18 @@ class MountManager:
             raise
         self._record_status(migration, {**info, "status": "success"})
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration)
+
+    async def _tear_down(self, mount: Mount) -> None:
+        """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
+        try:
+            route = self._parts.router.get_route(mount)
+        except RequestError:
+            return  # its plugin is not installed
+        if route.type.tear_down is not None:
+            try:
+                await route.type.tear_down(route.engine)
+            except RequestError as error:
+                _log.error("external objects of a disabled mount remain", path=mount.path, error=str(error))
 
     async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""

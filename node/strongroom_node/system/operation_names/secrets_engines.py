@@ -13,6 +13,11 @@ aws/static-creds/{} get=aws-read-static-creds-name
 aws/static-roles/{} delete=aws-delete-static-roles-name get=aws-read-static-roles-name
   post=aws-write-static-roles-name
 aws/sts/{} get=aws-generate-sts-credentials post=aws-generate-sts-credentials-with-parameters
+azure/config delete=azure-delete-configuration get=azure-read-configuration post=azure-configure
+azure/creds/{} get=azure-request-service-principal-credentials
+azure/roles get=azure-list-roles
+azure/roles/{} delete=azure-delete-role get=azure-read-role post=azure-write-role
+azure/rotate-root post=azure-rotate-root
 consul/config/access get=consul-read-access-configuration post=consul-configure-access
 consul/creds/{} get=consul-generate-credentials
 consul/roles get=consul-list-roles

@@ -16,6 +16,7 @@ const ENGINES = {
 	database: ["Database", "Short-lived database users, and rotated passwords."],
 	ssh: ["SSH", "Signed SSH keys and one-time passwords."],
 	aws: ["AWS", "Short-lived IAM and STS credentials."],
+	azure: ["Azure", "Short-lived service principals."],
 	totp: ["TOTP", "Generate and validate one-time codes."],
 	ldap: ["LDAP", "Directory accounts and passwords."],
 	kubernetes: ["Kubernetes", "Service account tokens."],

@@ -42,7 +42,7 @@ class Mount:
         assert {password.secret for password in self.passwords} == {self.secret, "=seal"}
 
 
-@pytest.fixture(params=["auth/azure"])
+@pytest.fixture(params=["auth/azure", "azure"])
 async def mount(azure, request):
     async with running_node() as node:
         azure.clock.attach(node)

@@ -1,0 +1,19 @@
+"""The Azure engine: service principals and application passwords that are deleted when their leases expire."""
+
+from strongroom_node.engines.azure import cleanup, config, credentials, roles
+from strongroom_node.engines.azure.engine import CONFIG, AzureSecretsEngine
+from strongroom_node.sdk.cloud import azure_rotation
+from strongroom_node.sdk.engine import EngineType
+
+ENGINE = EngineType(
+    name="azure",
+    summary="Generates dynamic Azure service principals and passwords.",
+    make=AzureSecretsEngine,
+    paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *credentials.PATHS),
+    secrets=(credentials.SERVICE_PRINCIPAL, credentials.PASSWORD),
+    tasks=(*azure_rotation.TASKS, cleanup.TASK),
+    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    tear_down=roles.delete_applications,
+    help="For each lease, the engine creates a service principal with a role's Azure roles and groups, "
+    "or adds a password to an existing application.",
+)

@@ -1,0 +1,241 @@
+"""The calls that create and delete an application, its service principal, role assignments and group memberships.
+
+Every name is chosen before its call, so an `Application` record is enough to find whatever exists after a crash.
+"""
+
+import uuid
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.azure.engine import Application, AzureRoleGrant, Role
+from strongroom_node.sdk.cloud import azure_passwords
+from strongroom_node.sdk.cloud.azure import AzureClient, quote_odata, quote_segment, require_text
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, RequestError
+
+T = TypeVar("T")
+
+AUTHORIZATION: Final = "/providers/Microsoft.Authorization"
+AUTHORIZATION_API_VERSION: Final = "2022-04-01"
+
+_QUOTA_EXCEEDED: Final = "Directory_QuotaExceeded"
+
+
+class SendChange(Protocol):
+    """Runs a call that changes Azure, after checking that this node may still make it."""
+
+    async def __call__(self, call: Callable[[], Awaitable[T]], /) -> T:
+        """Return the call's result."""
+
+
+class Deletion(NamedTuple):
+    """What Azure confirmed. A 404 confirms nothing, because the object may not have replicated yet."""
+
+    is_application_deleted: bool
+    is_complete: bool
+
+
+def plan_application(client: AzureClient, role: Role, now: float) -> Application:
+    """Choose the name of a new application, and the IDs of its role assignments."""
+    name = f"vault-{uuid.uuid4()}"
+    return plan_grants(Application(name=name, tenant_id=client.credentials.tenant_id, changed_at=now), role)
+
+
+def plan_grants(application: Application, role: Role) -> Application:
+    """Return the application with a role's assignments and groups added to those that it may have."""
+    assignment_ids = (
+        *application.assignment_ids,
+        *(build_assignment_id(application, each) for each in role.azure_roles),
+    )
+    group_ids = (*application.group_ids, *(group.object_id for group in role.azure_groups))
+    return replace(
+        application,
+        assignment_ids=tuple(dict.fromkeys(assignment_ids)),
+        group_ids=tuple(dict.fromkeys(group_ids)),
+        permanently_delete=role.permanently_delete,
+    )
+
+
+def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
+    """Derive the ID of a role assignment from the application's random name, so no other assignment can have it."""
+    scope, definition = grant.scope.strip("/"), grant.role_id.rpartition("/")[2]
+    guid = uuid.uuid5(uuid.NAMESPACE_URL, f"{application.name}/{definition}/{scope}".lower())
+    return f"/{scope}".rstrip("/") + f"{AUTHORIZATION}/roleAssignments/{guid}"
+
+
+async def create_application(
+    client: AzureClient, send: SendChange, application: Application, role: Role
+) -> Application:
+    """Create the application and its service principal, and return their IDs."""
+
+    async def register() -> dict[str, Any]:
+        options = {"json": _describe(application, role), "headers": {"Prefer": "create-if-missing"}}
+        created = await client.call_graph("PATCH", _locate(application), operation="create an application", **options)
+        if not created:  # a 204: the application is not ours, and must not be deleted
+            raise BadRequest(f"Azure has an application {application.name} already")
+        return created
+
+    try:
+        created = await send(register)
+        application = replace(
+            application, object_id=require_text(created, "id"), client_id=require_text(created, "appId")
+        )
+        options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
+        call = partial(client.call_graph, "POST", "/servicePrincipals", **options)
+        principal = await client.rest.retry_until_consistent(partial(send, call), is_pending=_is_application_unknown)
+    except CloudError as error:
+        if error.code != _QUOTA_EXCEEDED:
+            raise
+        advice = "deleted applications count for 30 days unless their role has permanently_delete=true"
+        raise BadRequest(f"{error} ({advice})") from None
+    return replace(application, principal_id=require_text(principal, "id"))
+
+
+async def update_application(client: AzureClient, send: SendChange, application: Application, role: Role) -> None:
+    """Set the tags and the sign-in audience of an existing application."""
+    options = {"operation": "update an application", "json": _describe(application, role), "is_idempotent": True}
+    call = partial(client.call_graph, "PATCH", f"/applications/{quote_segment(application.object_id)}", **options)
+    await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating)
+
+
+async def add_grants(client: AzureClient, send: SendChange, application: Application, role: Role) -> Application:
+    """Assign a role's Azure roles to the service principal, and add it to the role's groups. Idempotent."""
+    deadline = client.rest.compute_deadline()
+    calls = {
+        build_assignment_id(application, grant): partial(_assign_role, client, application, grant)
+        for grant in role.azure_roles
+    }
+    calls |= {each.object_id: partial(_add_member, client, application, each.object_id) for each in role.azure_groups}
+    for call in calls.values():
+        await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating, deadline=deadline)
+    return replace(application, granted_ids=tuple(dict.fromkeys((*application.granted_ids, *calls))))
+
+
+async def find_application(client: AzureClient, application: Application) -> Application | None:
+    """Return the application with its IDs, or None if Azure does not show it."""
+    found = await client.find_graph(_locate(application), operation="read an application")
+    if found is None or application.object_id not in {"", found.get("id")}:
+        return None  # another ID is a different application, which took the name after ours was deleted
+    application = replace(application, object_id=require_text(found, "id"), client_id=require_text(found, "appId"))
+    if application.principal_id:
+        return application
+    path = f"/servicePrincipals(appId={quote_segment(quote_odata(application.client_id))})"
+    principal = await client.find_graph(path, operation="read a service principal")
+    return application if principal is None else replace(application, principal_id=require_text(principal, "id"))
+
+
+async def remove_grants(client: AzureClient, application: Application) -> bool:
+    """Delete the role assignments and group memberships, and return whether Azure confirmed all of them."""
+    removals = {each: partial(_delete_assignment, client, each) for each in application.assignment_ids}
+    for group_id in application.group_ids if application.principal_id else ():
+        # Without `/$ref`, this call would delete the member itself.
+        path = f"/groups/{quote_segment(group_id)}/members/{quote_segment(application.principal_id)}/$ref"
+        removals[group_id] = partial(_delete_object, client, path, "remove a group member")
+    is_complete = True
+    for grant_id, remove in removals.items():
+        try:
+            is_complete &= await remove()
+        except CloudError as error:
+            # A malformed or forbidden scope fails its creation and its removal alike, and must not block the cleanup.
+            if error.status not in {400, 403} or grant_id in application.granted_ids:
+                raise
+            is_complete = False
+    return is_complete
+
+
+async def delete_application(client: AzureClient, application: Application) -> Deletion:
+    """Delete the grants, the service principal and the application, and purge them if the role says so."""
+    try:
+        is_complete = await remove_grants(client, application)
+    except RequestError:
+        await _delete_objects(client, application)  # a locked scope must not keep the credentials valid
+        raise
+    deletion = await _delete_objects(client, application)
+    return deletion._replace(is_complete=deletion.is_complete and is_complete)
+
+
+def is_replicating(error: CloudError) -> bool:
+    """Return whether a call failed because a new object is not visible yet, or is being changed concurrently."""
+    return error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or azure_passwords.is_conflict(error)
+
+
+def _is_application_unknown(error: CloudError) -> bool:
+    """Return whether an error can mean that the new application is not visible. Its form depends on the permission."""
+    return (error.status in {400, 403, 404} and error.code != _QUOTA_EXCEEDED) or azure_passwords.is_conflict(error)
+
+
+def _locate(application: Application) -> str:
+    return f"/applications(uniqueName='{application.name}')"
+
+
+def _describe(application: Application, role: Role) -> dict[str, Any]:
+    properties: dict[str, Any] = {"displayName": application.name, "tags": role.tags}
+    if role.sign_in_audience:
+        properties["signInAudience"] = role.sign_in_audience
+    if "Personal" in role.sign_in_audience:  # Graph rejects personal accounts with the default token version
+        properties["api"] = {"requestedAccessTokenVersion": 2}
+    return properties
+
+
+async def _assign_role(client: AzureClient, application: Application, grant: AzureRoleGrant) -> None:
+    """Assign a role. With `principalType`, Azure accepts a principal that has not replicated yet."""
+    properties = {"roleDefinitionId": grant.role_id, "principalId": application.principal_id}
+    body = {"properties": properties | {"principalType": "ServicePrincipal"}}
+    options = {"operation": "assign a role", "json": body, "is_idempotent": True}
+    try:
+        await client.call_arm("PUT", build_assignment_id(application, grant), AUTHORIZATION_API_VERSION, **options)
+    except CloudError as error:
+        if error.code != "RoleAssignmentExists":
+            raise
+
+
+async def _add_member(client: AzureClient, application: Application, group_id: str) -> None:
+    member = f"{client.credentials.environment.graph}/v1.0/directoryObjects/{application.principal_id}"
+    options = {"operation": "add a group member", "json": {"@odata.id": member}, "is_idempotent": True}
+    try:
+        await client.call_graph("POST", f"/groups/{quote_segment(group_id)}/members/$ref", **options)
+    except CloudError as error:
+        if error.status != 400 or "already exist" not in error.reason:
+            raise
+
+
+async def _delete_objects(client: AzureClient, application: Application) -> Deletion:
+    """Delete the application first: that ends all logins, and Azure deletes the service principal with it."""
+    if not application.object_id:
+        return Deletion(is_application_deleted=False, is_complete=False)
+    path = f"/applications/{quote_segment(application.object_id)}"
+    is_complete = is_deleted = await _delete_object(client, path, "delete an application")
+    if application.principal_id:
+        path = f"/servicePrincipals/{quote_segment(application.principal_id)}"
+        await _delete_object(client, path, "delete a service principal")
+    if application.permanently_delete:
+        for object_id in filter(None, (application.principal_id, application.object_id)):
+            path = f"/directory/deletedItems/{quote_segment(object_id)}"
+            is_complete &= await _delete_object(client, path, "purge a deleted object")
+    return Deletion(is_deleted, is_complete)
+
+
+async def _delete_assignment(client: AzureClient, assignment_id: str) -> bool:
+    """Delete a role assignment, and return whether Azure had it. If not, the response is an empty 204."""
+    options = {"operation": "delete a role assignment"}
+    return bool(await _delete(client.call_arm("DELETE", assignment_id, AUTHORIZATION_API_VERSION, **options)))
+
+
+async def _delete_object(client: AzureClient, path: str, operation: str) -> bool:
+    """Delete a Graph object, and return whether Azure had it."""
+    call = partial(client.call_graph, "DELETE", path, operation=operation)
+    deadline = client.rest.compute_deadline(azure_passwords.CONFLICT_TIMEOUT_SECONDS)
+    retrying = client.rest.retry_until_consistent(call, is_pending=azure_passwords.is_conflict, deadline=deadline)
+    return await _delete(retrying) is not None
+
+
+async def _delete(call: Awaitable[dict[str, Any]]) -> dict[str, Any] | None:
+    try:
+        return await call
+    except CloudError as error:
+        if error.status != 404:
+            raise
+        return None

@@ -1,0 +1,106 @@
+"""Delete an application, or the grants that its role no longer has, until Azure confirms it.
+
+Azure may respond with "not found" for minutes after an object was created or soft-deleted. A deletion that Azure has
+not confirmed therefore stays in `APPLICATIONS`, and a task repeats it ten minutes later. The record also preserves
+the IDs, which a purge needs and which the documented permissions cannot look up after the soft deletion.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.azure import applications
+from strongroom_node.engines.azure.engine import APPLICATIONS, ROLES, Application, AzureSecretsEngine, Role
+from strongroom_node.sdk.errors import SystemRejected
+from strongroom_node.sdk.tasks import TaskType
+from strongroom_storage.transaction import Transaction
+
+SECOND_PASS_SECONDS: Final = 600.0
+"""After this time, "not found" is conclusive."""
+
+
+def put_pending(engine: AzureSecretsEngine, tx: Transaction, application: Application) -> None:
+    """Store an application's record, and schedule the task that cleans it up."""
+    APPLICATIONS.put(tx, application.name, None, application)
+    engine.system.schedule(tx, TASK.name, application.name, application.changed_at + SECOND_PASS_SECONDS)
+
+
+async def store_pending(engine: AzureSecretsEngine, application: Application) -> None:
+    """Commit `put_pending`."""
+    with engine.view.transaction() as tx:
+        put_pending(engine, tx, application)
+    await tx.commit()
+
+
+def require_same_tenant(engine: AzureSecretsEngine, tenant_id: str) -> None:
+    """Raise SystemRejected if the tenant has changed, in which case "not found" does not mean "deleted"."""
+    if engine.get_client().credentials.tenant_id.lower() != tenant_id.lower():
+        raise SystemRejected(f"the credentials were created in the tenant {tenant_id}; configure it to revoke them")
+
+
+async def delete_application(engine: AzureSecretsEngine, application: Application) -> bool:
+    """Delete an application with everything that belongs to it, and return whether Azure had the application."""
+    client, now = engine.get_client(), engine.system.now()
+    application = APPLICATIONS.get(engine.view, application.name) or application
+    is_recent = now < application.changed_at + SECOND_PASS_SECONDS
+    with engine.system.connection().asking("remove"):
+        found = await applications.find_application(client, application)
+    if found is None:
+        require_same_tenant(engine, application.tenant_id)
+    elif is_recent or found.permanently_delete or found != application:
+        application, is_recent = replace(found, changed_at=now), True
+    if is_recent:
+        await store_pending(engine, application)
+    with engine.system.connection().asking("remove"):
+        deletion = await applications.delete_application(client, application)
+    if deletion.is_complete or not is_recent:
+        await _finish(engine, application.name, None)
+    return deletion.is_application_deleted
+
+
+async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
+    """Delete an application unless a role uses it, and otherwise its surplus grants. Hold the role's lock."""
+    if (application := APPLICATIONS.get(engine.view, name)) is None:
+        return
+    await engine.system.require_active()
+    role = ROLES.get(engine.view, application.role) if application.role else None
+    if role is None or role.application_name != name:
+        await delete_application(engine, application)
+    else:
+        await _remove_surplus_grants(engine, application, role)
+
+
+async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Application, role: Role) -> None:
+    wanted = applications.plan_grants(replace(application, assignment_ids=(), group_ids=()), role)
+    wanted_ids = {each.lower() for each in (*wanted.assignment_ids, *wanted.group_ids)}  # scopes ignore case
+    wanted = replace(wanted, granted_ids=(*wanted.assignment_ids, *wanted.group_ids))
+    surplus = replace(
+        application,
+        assignment_ids=tuple(each for each in application.assignment_ids if each.lower() not in wanted_ids),
+        group_ids=tuple(each for each in application.group_ids if each.lower() not in wanted_ids),
+    )
+    client = engine.get_client()
+    with engine.system.connection().asking("remove"):
+        is_complete = await applications.remove_grants(client, surplus)
+    if is_complete or engine.system.now() >= application.changed_at + SECOND_PASS_SECONDS:
+        await _finish(engine, application.name, wanted)
+
+
+async def _finish(engine: AzureSecretsEngine, name: str, remaining: Application | None) -> None:
+    """Cancel an application's task, and replace or delete its record."""
+    if (before := APPLICATIONS.get(engine.view, name)) is not None:
+        with engine.view.transaction() as tx:
+            APPLICATIONS.put(tx, name, before, remaining)
+            engine.system.schedule(tx, TASK.name, name, 0)
+        await tx.commit()
+
+
+async def _run_task(engine: AzureSecretsEngine, name: str) -> float | None:
+    if (application := APPLICATIONS.get(engine.view, name)) is None:
+        return None
+    async with engine.get_role_lock(application.role or name):
+        await clean_up(engine, name)
+    return engine.system.now() + SECOND_PASS_SECONDS  # has no effect if `clean_up` moved or canceled the task
+
+
+TASK: Final = TaskType("clean-up-application", _run_task)

@@ -1,0 +1,162 @@
+"""`creds/`: a new service principal, or a new password of a role's application, for the duration of a lease."""
+
+import uuid
+from functools import partial
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.engines.azure import applications, cleanup
+from strongroom_node.engines.azure.engine import ROLES, Application, AzureSecretsEngine, Role
+from strongroom_node.sdk.cloud import azure_passwords
+from strongroom_node.sdk.cloud.azure import AzureClient
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.engine import SecretType
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sdk.fields import Name, Text
+from strongroom_node.sdk.intents import REJECTIONS, Creation, Intent
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, Secret
+
+INTENT_DUE_SECONDS: Final = 200.0
+"""A creation may wait 80 s for the application to replicate, and again for the service principal."""
+IN_FLIGHT_SECONDS_MAX: Final = 15.0
+"""How long revocation waits for a call that may be in flight. A call times out after 10 seconds."""
+REPLICATION_SECONDS: Final = 120.0
+"""For this long after the creation, a revocation that finds nothing fails, because the credentials may still work."""
+EXPIRY_MARGIN_SECONDS: Final = 60.0
+"""A password outlasts its lease's maximum TTL by this much, to allow for clock skew."""
+
+_REJECTIONS: Final = (*REJECTIONS, CloudError)
+
+
+class AzureLease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A lease's internal data: its own `application`, or else the `object_id` of the one that has its password."""
+
+    role: str
+    tenant_id: str
+    created_at: float
+    max_ttl: float
+    """The lifetime of the password in seconds, which no renewal can extend."""
+    password_name: str
+    application: Application | None = None
+    object_id: str = ""
+    key_id: str = ""
+
+
+async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> Response | None:
+    """Create the credentials of a role."""
+    role, name = ROLES.find(engine, request), request.get("name")
+    if role is None:
+        raise BadRequest(f"role '{name[:64]}' does not exist")
+    if role.persist_app and not role.application_object_id:
+        raise BadRequest(
+            f"the application of role '{name}' was deleted when the mount was disabled; write the role again"
+        )
+    client, now = engine.get_client(), engine.system.now()
+    engine.system.connection().require()
+    lease = AzureLease(
+        role=name,
+        tenant_id=client.credentials.tenant_id,
+        created_at=now,
+        max_ttl=_compute_max_ttl(role, engine.system.max_lease_ttl()),
+        password_name=f"vault-{uuid.uuid4()}",
+        application=None if role.application_object_id else applications.plan_application(client, role, now),
+        object_id=role.application_object_id,
+    )
+    kind = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
+    secret = Secret(kind.name, ttl=role.ttl, max_ttl=lease.max_ttl, internal=msgspec.to_builtins(lease))
+    intent = engine.system.intend(
+        request,
+        secret,
+        wait_seconds=IN_FLIGHT_SECONDS_MAX,
+        again_seconds=cleanup.SECOND_PASS_SECONDS,
+        due_seconds=INTENT_DUE_SECONDS,
+    )
+    lease, password = await _create_objects(engine, client, intent, lease, role)
+    secret.internal = msgspec.to_builtins(lease)
+    client_id = role.client_id if lease.application is None else lease.application.client_id
+    return await intent.settle({"client_id": client_id, "client_secret": password})
+
+
+async def _create_objects(
+    engine: AzureSecretsEngine, client: AzureClient, intent: Intent, lease: AzureLease, role: Role
+) -> tuple[AzureLease, str]:
+    """Create what the lease names. Return the lease with Azure's IDs, and the password."""
+    application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
+    async with Creation(intent, rejections=_REJECTIONS) as creation:
+        with engine.system.connection().asking("make"):
+            if application is not None:
+                application = await applications.create_application(client, creation.send, application, role)
+                application = await applications.add_grants(client, creation.send, application, role)
+            object_id = lease.object_id if application is None else application.object_id
+
+            async def add_password() -> azure_passwords.NewPassword:
+                add = partial(azure_passwords.add_password, client, object_id, lease.password_name, expires_at)
+                async with engine.get_password_lock(object_id):
+                    return await creation.send(add)
+
+            is_new = application is not None or role.persist_app
+            is_pending = applications.is_replicating if is_new else azure_passwords.is_conflict
+            try:
+                password = await client.rest.retry_until_consistent(add_password, is_pending=is_pending)
+            except CloudError as error:
+                if "size of the object has exceeded" not in error.reason:
+                    raise
+                raise BadRequest("maximum number of Application passwords reached; shorten the role's TTL") from None
+    now = engine.system.now()
+    application = None if application is None else replace(application, changed_at=now)
+    return replace(lease, application=application, key_id=password.key_id, created_at=now), password.secret
+
+
+def _compute_max_ttl(role: Role, limit: float) -> float:
+    return min(seconds for seconds in (role.max_ttl, role.explicit_max_ttl, limit) if seconds)
+
+
+async def _renew_lease(engine: AzureSecretsEngine, request: Request) -> Response:
+    """Renew a lease with its role's current TTLs, up to the expiry of its password."""
+    lease = msgspec.convert(request.secret_data, AzureLease)
+    if (role := ROLES.get(engine.view, lease.role)) is None:
+        raise BadRequest(f"role '{lease.role}' does not exist")
+    kind = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
+    return Response(secret=Secret(kind.name, ttl=role.ttl, max_ttl=_compute_max_ttl(role, lease.max_ttl)))
+
+
+async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Response | None:
+    """Delete a lease's application or password. Raises Unavailable while a new one may not be visible yet."""
+    lease = msgspec.convert(request.secret_data, AzureLease)
+    if lease.application is not None:
+        was_found = await cleanup.delete_application(engine, lease.application)
+    else:
+        client = engine.get_client()
+        async with engine.get_password_lock(lease.object_id):
+            with engine.system.connection().asking("remove"):
+                was_found = await azure_passwords.remove_password(
+                    client, lease.object_id, lease.password_name, lease.key_id
+                )
+        if not was_found:
+            cleanup.require_same_tenant(engine, lease.tenant_id)
+    if not was_found and engine.system.now() < lease.created_at + REPLICATION_SECONDS:
+        raise Unavailable("Azure does not show the new credentials yet; retry their revocation in a minute")
+    return None
+
+
+SERVICE_PRINCIPAL: Final = SecretType("service_principal", _revoke_lease, renew=_renew_lease)
+PASSWORD: Final = SecretType("static_service_principal", _revoke_lease, renew=_renew_lease)
+
+PATHS = (
+    Path(
+        "creds/{name}",
+        fields={"name": Name("Name of the role.", of="roles")},
+        read=_create_credentials,
+        where=Where.ACTIVE,
+        answer={
+            "client_id": Text("Client ID of the application."),
+            "client_secret": Text("Its password.", secret=True),
+        },
+        side_effects=True,
+        help="Create a service principal, or a password of the role's application.",
+    ),
+)

@@ -1,0 +1,132 @@
+"""Write and delete roles, together with the applications of those with `persist_app`.
+
+Such an application has no lease. Its record and its cleanup task are stored before Azure is changed, so the task
+removes whatever the stored role does not name: the whole application, or the grants of a write that failed.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.azure import applications, cleanup
+from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, AzureSecretsEngine, Role
+from strongroom_node.engines.azure.lookups import resolve_role
+from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
+from strongroom_node.sdk.errors import RequestError, UpstreamFailed
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+T = TypeVar("T")
+
+
+async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response | None:
+    """Resolve a role's names in Azure and store it."""
+    name = ROLES.key(request)
+    async with engine.get_role_lock(name):
+        before = ROLES.get(engine.view, name)
+        role = update_role(before or Role(), request)
+        client, subscription_id = (
+            engine.get_client(),
+            engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
+        )
+        with engine.system.connection().asking("make"):
+            role = await resolve_role(client, subscription_id, role)
+        application = await _provision_application(engine, name, before, role) if role.persist_app else None
+        with engine.view.transaction() as tx:
+            if application is not None:
+                ids = {"application_object_id": application.object_id, "client_id": application.client_id}
+                role = replace(role, application_name=application.name, **ids)
+                cleanup.put_pending(engine, tx, application)
+            ROLES.put(tx, name, before, role)
+        await tx.commit()
+        if application is not None:
+            return await _clean_up(engine, application.name, "previous Azure roles and groups are")
+    if role.application_object_id and (role.azure_roles or role.azure_groups or role.tags or role.sign_in_audience):
+        unused = "azure_roles, azure_groups, tags and sign_in_audience"
+        return Response(warnings=[f"{unused} have no effect on the existing application of application_object_id"])
+    return None
+
+
+async def _provision_application(engine: AzureSecretsEngine, name: str, before: Role | None, role: Role) -> Application:
+    """Create or update a role's application. New grants are added before old ones are removed, so access has no gap."""
+
+    async def send(call: Callable[[], Awaitable[T]], /) -> T:
+        await engine.system.require_active()
+        return await call()
+
+    client, now = engine.get_client(), engine.system.now()
+    stored = APPLICATIONS.get(engine.view, role.application_name) if role.application_name else None
+    if stored is None:
+        application = replace(applications.plan_application(client, role, now), role=name)
+    else:
+        application = replace(applications.plan_grants(stored, role), changed_at=now)
+    await cleanup.store_pending(engine, application)
+    with engine.system.connection().asking("make"):
+        if stored is None:
+            application = await applications.create_application(client, send, application, role)
+        elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):
+            await applications.update_application(client, send, application, role)
+        application = await applications.add_grants(client, send, application, role)
+    return replace(application, changed_at=engine.system.now())
+
+
+async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response | None:
+    """Delete a role, and then its persistent application."""
+    name = ROLES.key(request)
+    async with engine.get_role_lock(name):
+        with engine.view.transaction() as tx:
+            role = ROLES.get(tx, name)
+            application = APPLICATIONS.get(tx, role.application_name) if role and role.application_name else None
+            if role is not None:
+                ROLES.put(tx, name, role, None)
+            if role is not None and application is not None:
+                # The record has the setting of the last write, even if that write failed.
+                application = replace(
+                    application, changed_at=engine.system.now(), permanently_delete=role.permanently_delete
+                )
+                cleanup.put_pending(engine, tx, application)
+        await tx.commit()
+        return None if application is None else await _clean_up(engine, application.name, "application is")
+
+
+async def delete_applications(engine: AzureSecretsEngine) -> None:
+    """Delete every recorded application. A role with `persist_app` creates a new one when it is next written."""
+    failures = []
+    for name, application in APPLICATIONS.all(engine.view).items():
+        async with engine.get_role_lock(application.role or name):
+            with engine.view.transaction() as tx:
+                role = ROLES.get(tx, application.role) if application.role else None
+                if role is not None and role.application_name == name:
+                    detached = replace(role, application_name="", application_object_id="", client_id="")
+                    ROLES.put(tx, application.role, role, detached)
+                    cleanup.put_pending(engine, tx, APPLICATIONS.get(tx, name) or application)
+            await tx.commit()
+            try:
+                engine.system.connection().require()
+                await cleanup.clean_up(engine, name)
+            except RequestError as error:
+                failures.append(f"{name} ({error})")
+    if failures:
+        raise UpstreamFailed(f"delete these applications in Azure: {', '.join(failures)}")
+
+
+async def _clean_up(engine: AzureSecretsEngine, name: str, subject: str) -> Response | None:
+    """Run an application's cleanup now. The role is already stored, so a failure is a warning and the task retries."""
+    try:
+        await cleanup.clean_up(engine, name)
+    except RequestError as error:
+        return Response(warnings=[f"the role's {subject} not removed yet, which will be retried: {error}"])
+    return None
+
+
+PATHS = ROLES.paths(
+    "roles/{name}",
+    fields=FIELDS,
+    describe=describe_role,
+    write=_write_role,
+    delete=_delete_role,
+    has_create=True,
+    help="Manage roles, which define the Azure roles and groups of service principals, or name an application.",
+    list_help="List roles.",
+)
