@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from structlog.testing import capture_logs
 from support.certificates import Authority
+from support.database_cluster import running_database_cluster
 
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.mysql.address import MySQLAddress, load_tls_context
@@ -94,7 +95,9 @@ async def test_tls_verifies_the_chain_and_the_name(tmp_path, running_server):
         server.stop()
         server.options += [f"--ssl-{name}={server.home}/{name}" for name in ("ca", "cert", "key")]
         server.start()
-        await require_writable(DatabaseHarness(tmp_path, f"{plain_url}?tls_ca_file={server.home}/ca"))
+        # A real node, because its event loop has another TLS implementation.
+        with running_database_cluster(tmp_path / "node", f"{plain_url}?tls_ca_file={server.home}/ca", 1) as cluster:
+            cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv"})
         for url, reason in {
             plain_url: "Access denied",
             f"{plain_url}?tls_ca_file={server.home}/other": "certificate verify failed",
