@@ -2,12 +2,14 @@
 
 import time
 from collections.abc import Callable
+from functools import partial
 
 from strongroom_cluster.port import NodeStore
 from strongroom_node.core.cluster.interface import ClusterBackend, StandaloneBackend
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.core import Core
 from strongroom_node.core.host import HostServices
+from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import declare_system_type
 from strongroom_storage.seal.protocol import Seal
 
@@ -23,5 +25,5 @@ def create_core(
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, make_side)
-    core.namespaces.register(lambda runtime: declare_system_type(runtime, core))
+    core.namespaces.register(partial(declare_system_type, core=core, shared=SharedSystemState()))
     return core

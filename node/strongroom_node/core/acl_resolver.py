@@ -35,8 +35,12 @@ class ACLResolver:
         """Return the store that holds a caller's token."""
         return self._tokens
 
+    def get_identity_store(self, entry: TokenEntry) -> IdentityStore:  # noqa: ARG002 -- as above
+        """Return the identity store of a caller's home."""
+        return self._identity
+
     def find_identity_store(self, entity_id: str) -> IdentityStore:  # noqa: ARG002 -- as above
-        """Return the store that holds a caller's entity."""
+        """Return the store that holds an entity, for an engine's templates. Never use it to find policies."""
         return self._identity
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, at_once: bool = True) -> ACL:

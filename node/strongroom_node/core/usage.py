@@ -1,5 +1,6 @@
 """The usage data of one namespace: its request counter, and its stored counters, last reads and censuses."""
 
+import weakref
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable
 from typing import Final
@@ -40,7 +41,8 @@ class NamespaceUsage:
         self.requests = RequestCounter(process, namespace_id, mounts.all)
         self.count = self.requests.count
         self.counters = CounterStore(open_view(PREFIX + "requests/"), now)
-        self.last_reads = LastReads(open_view(PREFIX + "reads/"), self, now)
+        # A proxy, so that an evicted namespace is freed without a garbage collection.
+        self.last_reads = LastReads(open_view(PREFIX + "reads/"), weakref.proxy(self), now)
         self.censuses = CensusStore(open_view(PREFIX + "census/"))
         self._view = open_view(PREFIX)
         self._open_view = open_view

@@ -152,14 +152,14 @@ class Responder(ABC):
         self, request: Request, target: str, chroot: str
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Handle a request below the listener's `chroot` namespace, if any, and echo the namespace that it names."""
-        named = request.namespace
+        named, echoed = request.namespace, request.headers.get(NAMESPACE_HEADER, "")
         if chroot:
             headers = CIMultiDict(request.headers)
             headers[CHROOT_HEADER] = chroot
             request.namespace, request.headers = f"{chroot}/{named}" if named else chroot, headers
         pending = self._call_core(request, target)
-        is_echoed = named.isascii() and named.isprintable() and 0 < len(named) <= PATH_CHARACTERS_MAX
-        return _add_headers(pending, {NAMESPACE_HEADER: named}) if is_echoed else pending
+        is_echoed = echoed.isascii() and echoed.isprintable() and 0 < len(echoed) <= PATH_CHARACTERS_MAX
+        return _add_headers(pending, {NAMESPACE_HEADER: echoed}) if is_echoed else pending
 
     async def _call_core(self, request: Request, target: str) -> EncodedResponse:
         try:

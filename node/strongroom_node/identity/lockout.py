@@ -84,6 +84,9 @@ class _UserTable(Generic[T]):
         self.size, self.entries_max = 0, entries_max
         self._by_namespace: dict[str, OrderedDict[User, T]] = {}
 
+    def list_namespace_ids(self) -> list[str]:
+        return list(self._by_namespace)
+
     def get_users(self, namespace_id: str) -> Mapping[User, T]:
         return self._by_namespace.get(namespace_id, {})
 
@@ -115,6 +118,11 @@ class LockoutTables:
         self.server = server or {}
         self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
         self.locked: _UserTable[float] = _UserTable(LOCKS_MAX)
+
+    def count_locked(self, now: float) -> int:
+        """Count the locked-out users of all namespaces."""
+        locked = self.locked
+        return sum(until > now for each in locked.list_namespace_ids() for until in locked.get_users(each).values())
 
 
 class UserLockout:
@@ -184,10 +192,14 @@ class UserLockout:
         self._locked.pop(self._namespace_id, _build_user_key(accessor, alias))
         self._failures.pop(self._namespace_id, _build_user_key(accessor, alias))
 
-    def list_locked(self, now: float) -> dict[str, list[str]]:
-        """Return the locked-out aliases by mount accessor."""
+    def list_namespace_ids(self) -> list[str]:
+        """Return the IDs of all namespaces that may have locked-out users."""
+        return self._locked.list_namespace_ids()
+
+    def list_locked(self, now: float, namespace_id: str = "") -> dict[str, list[str]]:
+        """Return the locked-out aliases by mount accessor, of this namespace or of another."""
         locked_users: dict[str, list[str]] = {}
-        for (accessor, alias), until in self._locked.get_users(self._namespace_id).items():
+        for (accessor, alias), until in self._locked.get_users(namespace_id or self._namespace_id).items():
             if until > now:
                 locked_users.setdefault(accessor, []).append(alias)
         return locked_users

@@ -13,12 +13,13 @@ from msgspec.structs import replace
 from strongroom_node.core.mounts.table import MountTable, build_default_mounts
 from strongroom_node.expiration.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.ledger import WorkKind
-from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, validate_name
+from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_suffix, validate_name
 from strongroom_node.namespaces.store import Lineage, NamespaceLock, NamespaceRecord, build_not_found_error
 from strongroom_node.namespaces.usage import NO_USAGE, Usage
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.ids import generate_salt
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
@@ -108,22 +109,28 @@ class Descendants:
     @contextmanager
     def keep_open(self, namespace_id: str) -> Iterator["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
-        lineage = self._store.find_by_id(namespace_id)
-        if lineage is None or lineage.is_tainted or self._namespace not in lineage.chain:
-            raise build_not_found_error()
-        with self._tree.keep_open(namespace_id) as runtime:
+        with self._tree.keep_open(self._require_within(namespace_id).id) as runtime:
             yield runtime.parts
 
-    def create_identity_view(self, record: NamespaceRecord) -> StorageView:
-        """Return a descendant's `identity/` view, without opening the namespace."""
-        return self._store.create_scope(record.id).view("identity/")
+    def find_within(self, namespace_id: str) -> Namespace | None:
+        """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
+        lineage = self._store.find_by_id(namespace_id)
+        is_within = lineage is not None and not lineage.is_tainted and self._namespace in lineage.chain
+        return lineage.namespace if lineage is not None and is_within else None
+
+    def _require_within(self, namespace_id: str) -> Namespace:
+        if (namespace := self.find_within(namespace_id)) is None:
+            raise build_not_found_error()
+        return namespace
+
+    def create_view(self, record: NamespaceRecord, prefix: str) -> StorageView:
+        """Return a view of a descendant's data, without opening the namespace."""
+        return self._store.create_scope(self._require_within(record.id).id).view(prefix)
 
     def lookup_token(self, token: str) -> TokenEntry | None:
         """Return the entry of a token whose home is this namespace or a descendant, or None."""
-        home = self._store.find_by_suffix(token)
-        if home is None or self._namespace not in home.chain:
-            return None
-        return self._tree.open(home.namespace.id).parts.tokens.lookup(token)
+        home = self.find_within(parse_suffix(token) or self._namespace.id)
+        return None if home is None else self._tree.open(home.id).parts.tokens.lookup(token)
 
     # --- creating and changing
 
@@ -205,7 +212,7 @@ class Descendants:
 
         def set_lock(record: NamespaceRecord) -> NamespaceRecord:
             if record.lock is not None and record.lock.depth <= depth:
-                raise BadRequest(f'cannot lock namespace "{record.path}": it is already locked')
+                raise BadRequest(f'cannot lock namespace "{record.path}": is already locked')
             return replace(record, lock=NamespaceLock(_hash_key(key), depth))
 
         _log.info("namespace locked", path=(await self.change(path, set_lock)).path)
@@ -237,7 +244,7 @@ class Descendants:
             if record is None:
                 return False
             if tx.at(self._store.get_child_names(record.id)).list_page(limit=1):
-                raise BadRequest(f'cannot delete namespace ("{record.path}") containing child namespaces')
+                raise BadRequest("unable to delete namespace containing child namespaces")
             if record.lock is not None and record.lock.depth < depth:
                 raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))

@@ -39,8 +39,13 @@ class TenantACLResolver(ACLResolver):
         home = self._links.ancestors.get(entry.namespace)
         return self._tokens if home is None else self._links.open_ancestor(home).tokens
 
+    def get_identity_store(self, entry: TokenEntry) -> IdentityStore:
+        """Return the identity store of a caller's home."""
+        home = self._links.ancestors.get(entry.namespace)
+        return self._identity if home is None else self._links.open_ancestor(home).identity
+
     def find_identity_store(self, entity_id: str) -> IdentityStore:
-        """Return the store that holds a caller's entity: this namespace's, or else the nearest ancestor's."""
+        """Return the store that holds an entity, for an engine's templates: this namespace's, or an ancestor's."""
         if self._identity.get_entity(entity_id) is None:
             for ancestor in reversed(self._links.ancestors.values()):
                 identity = self._links.open_ancestor(ancestor).identity

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 VISITS_MAX: Final = 256
 """Concurrent visits. One that waits for an unresponsive external system holds its slot for up to a minute."""
 
+PAGE_SIZE: Final = 32
+"""Entries of the due index that one round reads, besides those of running visits."""
+
 STORAGE_RETRY_SECONDS: Final = 1.0
 FAILURE_RETRY_SECONDS: Final = 60.0
 
@@ -88,15 +91,16 @@ class NamespaceScheduler:
         for namespace_id in list(self._requested):
             if self._start_visit(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
                 self._requested.remove(namespace_id)
+        limit = len(self._running) + PAGE_SIZE
         with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
-            listed = self._ledger.list_due(tx, len(self._running) + VISITS_MAX // 8)
+            listed = self._ledger.list_due(tx, limit)
         for work in listed:
             if work.at > self._now():
                 return work.at
             if len(self._running) < VISITS_MAX and self._start_visit(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
         # The end of a visit wakes the scheduler. More may be due before that, if the list was cut short.
-        has_more = len(self._running) < VISITS_MAX and len(listed) > len(self._running)
+        has_more = len(self._running) < VISITS_MAX and len(listed) == limit
         return self._now() if has_more else math.inf
 
     def _start_visit(self, work: DueWork) -> bool:
@@ -152,8 +156,9 @@ class NamespaceScheduler:
             current, now = self._store.get(record.id, tx), self._now()
             if current is None:
                 return math.inf
-            # No earlier than now, so that a namespace with more work goes to the end of the queue.
-            due = max(now, worker.find_next_due(tx, with_tasks=not current.tainted))
+            # A namespace with more work goes to the end of the queue, and nearby expiries share a visit.
+            due = worker.find_next_due(tx, with_tasks=not current.tainted)
+            due = now if due <= now else max(due, now + ROUND_SECONDS)
             if current.tainted:
                 due = now if current != record else min(due, now + FAILURE_RETRY_SECONDS)
             self._ledger.set_due(tx, record.id, WorkKind.LEASES, due)

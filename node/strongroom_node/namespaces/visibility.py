@@ -22,7 +22,7 @@ async def list_accessible_paths(parts: Components, entry: TokenEntry, identity_p
             if child.tainted:
                 continue
             child_acl, child_base, child_entity = acl, base, entity
-            if entity is not None and list_guest_group_ids(parts.descendants.create_identity_view(child), entity):
+            if entity is not None and list_guest_group_ids(parts.descendants.create_view(child, "identity/"), entity):
                 try:
                     with parts.descendants.keep_open(child.id) as opened:
                         child_acl = await opened.acl_resolver.load_acl(entry, identity_policies)

@@ -65,10 +65,9 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
     for number, path in enumerate(paths, 1):
         namespace_id, relative = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as parts:
-            identity = parts.acl_resolver.find_identity_store(entry.entity_id) if entry.entity_id else None
-            acl = await parts.acl_resolver.load_acl(
-                entry, () if identity is None else identity.get_policies(entry.entity_id)
-            )
+            resolver = parts.acl_resolver
+            identity = resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
+            acl = await resolver.load_acl(entry, identity)
             data[path] = _look_up_capabilities(parts, acl, relative)
         if number % PATHS_PER_SLICE == 0 or parts is not engine.parts:  # opening a namespace takes longer
             await asyncio.sleep(0)

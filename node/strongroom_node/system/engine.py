@@ -12,20 +12,29 @@ if TYPE_CHECKING:
     from strongroom_node.core.core import Core
 
 
+class SharedSystemState:
+    """What the `sys/` engines of all namespaces share, so that its limits apply per process."""
+
+    def __init__(self) -> None:
+        self.scans = ScanScheduler()
+        self.documents: dict[tuple[str, bool, tuple[str, ...]], tuple[int, bytes]] = {}
+        """Cached OpenAPI documents, which are slow to build, by namespace ID, options and visible mounts.
+
+        Each is stored with the generation of the mount table.
+        """
+
+
 class SystemEngine(Engine):
     """The system backend, the only engine with access to its entire namespace, and in root to the entire node."""
 
-    def __init__(self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None") -> None:
+    def __init__(
+        self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState
+    ) -> None:
         """Set up the engine. `core` is None in a worker process, and in every namespace but root."""
         super().__init__(context)
         self.parts, self.moves, self.logins = runtime.parts, runtime.moves, runtime.logins
         self._core = core
-        self.scans = ScanScheduler()
-        self.documents: dict[tuple[bool, tuple[str, ...]], tuple[int, bytes]] = {}
-        """Cached OpenAPI documents, which are slow to build, by options and visible mounts.
-
-        Each is stored with the generation of the mount table.
-        """
+        self.scans, self.documents = shared.scans, shared.documents
 
     @property
     def core(self) -> "Core":

@@ -105,12 +105,13 @@ async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
     generic, generation = bool(request.get("generic_mount_paths")), engine.parts.mounts.generation
     visible_paths, selected = await list_visible_mounts(engine.parts, request), request.get("mount", "").strip("/")
-    cache_key = generic, tuple(path for path in visible_paths if not selected or path == f"{selected}/")
+    paths = tuple(path for path in visible_paths if not selected or path == f"{selected}/")
+    cache_key = engine.parts.namespace.id, generic, paths
     cached = engine.documents.pop(cache_key, None)
     if cached is None or cached[0] != generation:
         cached = (
             generation,
-            msgspec.json.encode(build_document(engine.parts, cache_key[1], generic_mount_paths=generic)),
+            msgspec.json.encode(build_document(engine.parts, paths, generic_mount_paths=generic)),
         )
     engine.documents[cache_key] = cached
     if len(engine.documents) > DOCUMENTS_MAX:

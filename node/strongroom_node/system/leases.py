@@ -1,7 +1,11 @@
 """`sys/leases/`: look up, list, renew and revoke leases. Includes the legacy paths directly below `sys/`."""
 
+from collections import Counter
+from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.expiration.lease import Lease
+from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
@@ -105,8 +109,10 @@ async def count_irrevocable(engine: "SystemEngine", request: Request) -> Respons
     """Count the irrevocable leases by mount."""
     if request.get("type", "").lower() != "irrevocable":
         return None
-    counts = engine.parts.leases.count_irrevocable()
-    return Response(data={"lease_count": sum(counts.values()), "counts": counts})
+    counts: Counter[str] = Counter()
+    async for leases in _iter_lease_stores(engine, request):
+        counts.update(leases.count_irrevocable())
+    return Response(data={"lease_count": sum(counts.values()), "counts": dict(counts)})
 
 
 async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response | None:
@@ -114,12 +120,27 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
     if request.get("type", "").lower() != "irrevocable":
         return None
     limit = _parse_limit(request)
-    found = engine.parts.leases.list_irrevocable(-1 if limit is None else limit + 1)
+    found: list[Lease] = []
+    total = 0
+    async for store in _iter_lease_stores(engine, request):
+        if limit is None or len(found) <= limit:
+            found += store.list_irrevocable(-1 if limit is None else limit + 1 - len(found))
+        total += sum(store.count_irrevocable().values())
     listed = found if limit is None else found[:limit]
-    total = sum(engine.parts.leases.count_irrevocable().values())
     leases = [{"lease_id": lease.id, "mount_id": lease.mount_accessor, "error": lease.error} for lease in listed]
     warnings = [TRUNCATED_WARNING] if len(listed) < len(found) else []
     return Response(data={"lease_count": total, "leases": leases}, warnings=warnings)
+
+
+async def _iter_lease_stores(engine: "SystemEngine", request: Request) -> AsyncIterator[LeaseStore]:
+    """Yield the namespace's leases and, if requested, those of each descendant that has irrevocable ones."""
+    yield engine.parts.leases
+    descendants = engine.parts.descendants
+    if request.get("include_child_namespaces", False):
+        async for record in descendants.iter_descendants():
+            if not record.tainted and descendants.create_view(record, "lease/irrevocable/").walk(limit=1):
+                with descendants.keep_open(record.id) as parts:
+                    yield parts.leases
 
 
 def _parse_limit(request: Request) -> int | None:

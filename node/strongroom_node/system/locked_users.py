@@ -1,8 +1,10 @@
 """`sys/locked-users`: users who are locked out after failed logins."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from strongroom_node.core.components import Components
 from strongroom_node.sdk.fields import Text, WrittenName
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -12,24 +14,29 @@ if TYPE_CHECKING:
 
 
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
-    """List the locked users by mount accessor."""
-    accessor_filter = request.get("mount_accessor", "")
-    by_mount = engine.parts.lockout.list_locked(engine.parts.now())
-    accessors = [
-        {"mount_accessor": accessor, "counts": len(aliases), "alias_identifiers": sorted(aliases)}
-        for accessor, aliases in sorted(by_mount.items())
+    """List the locked users of this namespace and its descendants, by mount accessor."""
+    parts = engine.parts
+    found = (parts.descendants.find_within(namespace_id) for namespace_id in parts.lockout.list_namespace_ids())
+    namespaces = sorted({parts.namespace, *filter(None, found)}, key=lambda namespace: namespace.path)
+    listed = [_describe_namespace(parts, namespace, request.get("mount_accessor", "")) for namespace in namespaces]
+    return Response(data={"by_namespace": listed, "total": sum(namespace["counts"] for namespace in listed)})
+
+
+def _describe_namespace(parts: Components, namespace: Namespace, accessor_filter: str) -> dict[str, Any]:
+    by_mount = {
+        accessor: aliases
+        for accessor, aliases in sorted(parts.lockout.list_locked(parts.now(), namespace.id).items())
         if not accessor_filter or accessor == accessor_filter
-    ]
-    total = sum(
-        len(aliases) for accessor, aliases in by_mount.items() if not accessor_filter or accessor == accessor_filter
-    )
-    namespace = {
-        "namespace_id": engine.parts.namespace.id,
-        "namespace_path": engine.parts.namespace.path,
-        "counts": total,
-        "mount_accessors": accessors,
     }
-    return Response(data={"by_namespace": [namespace], "total": total})
+    return {
+        "namespace_id": namespace.id,
+        "namespace_path": namespace.path,
+        "counts": sum(map(len, by_mount.values())),
+        "mount_accessors": [
+            {"mount_accessor": accessor, "counts": len(aliases), "alias_identifiers": sorted(aliases)}
+            for accessor, aliases in by_mount.items()
+        ],
+    }
 
 
 async def unlock_user(engine: "SystemEngine", request: Request) -> None:

@@ -9,7 +9,7 @@ from strongroom_node.namespaces.acl import find_granting_depth
 from strongroom_node.namespaces.names import validate_name
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
-from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
@@ -39,9 +39,17 @@ def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict
     return data
 
 
+def _parse_name(request: Request) -> str:
+    """Return the name of the child that a request concerns. Raises BadRequest for the path of a deeper namespace."""
+    name: str = request.get("path")
+    if "/" in name or not name:
+        validate_name(name)
+    return name
+
+
 async def read_namespace(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a child namespace."""
-    record = engine.parts.descendants.get_child(request.get("path"))
+    record = engine.parts.descendants.get_child(_parse_name(request))
     return None if record is None else Response(data=_describe_namespace(engine, record))
 
 
@@ -54,9 +62,7 @@ async def write_namespace(engine: "SystemEngine", request: Request) -> Response:
 
 async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Merge into a child's metadata. A null value deletes its key, and null metadata deletes all keys."""
-    name, descendants = request.get("path"), engine.parts.descendants
-    if descendants.get_child(name) is None:
-        raise NotFound("requested namespace does not exist")
+    name, descendants = _parse_name(request), engine.parts.descendants
     is_cleared = request.data.get("custom_metadata", {}) is None
 
     def merge(record: NamespaceRecord) -> NamespaceRecord:
@@ -83,9 +89,7 @@ def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
 
 async def delete_namespace(engine: "SystemEngine", request: Request) -> Response:
     """Start deleting a child namespace with all its data, and revoke its leases."""
-    name, force = request.get("path"), request.get("force", False)
-    if "/" in name:
-        validate_name(name)
+    name, force = _parse_name(request), request.get("force", False)
     depth = _require_granting_depth(engine, request, needs_sudo=force)
     if not await engine.parts.descendants.delete(name, depth, force=force):
         return Response(warnings=["requested namespace does not exist"])

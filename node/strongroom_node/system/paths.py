@@ -51,7 +51,7 @@ from strongroom_node.system import (
     who,
     wrapping,
 )
-from strongroom_node.system.engine import SystemEngine
+from strongroom_node.system.engine import SharedSystemState, SystemEngine
 
 if TYPE_CHECKING:
     from strongroom_node.core.core import Core
@@ -107,13 +107,13 @@ PATHS: tuple[Path, ...] = (
 TENANT_PATHS: tuple[Path, ...] = tuple(path for path in PATHS if path.in_namespaces)
 
 
-def declare_system_type(runtime: NamespaceRuntime, core: "Core | None") -> EngineType:
+def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
     """Declare the `sys/` engine type for one namespace. `core` is None in a worker, and only root's engine gets it."""
     is_root = runtime.parts.namespace.is_root
     return EngineType(
         name="system",
         summary="Endpoints for control, policy and debugging.",
-        make=lambda context: SystemEngine(context, runtime, core if is_root else None),
+        make=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=trash.erase_expired_mounts,
         built_in_mount_only=True,

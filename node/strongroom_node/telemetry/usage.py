@@ -35,9 +35,8 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
     yield MetricReading("core.in_flight_requests", len(core.traffic.list_in_flight()))
-    yield MetricReading(
-        "core.locked_users", sum(len(some) for some in core.parts.lockout.list_locked(core.now()).values())
-    )
+    yield MetricReading("core.locked_users", core.parts.node.lockouts.count_locked(core.now()))
+    yield MetricReading("core.open_namespaces", core.namespaces.open_count)
     yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
     if core.keeper.has_recovery_keys:
         yield MetricReading("seal.unreachable.time", core.keeper.seal_unreachable_seconds * 1000.0)

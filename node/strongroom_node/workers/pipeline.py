@@ -39,6 +39,7 @@ from strongroom_node.sdk.errors import RedirectToActive
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
@@ -127,7 +128,7 @@ def build_pipeline(
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
-    namespaces.register(_declare_worker_system_type)
+    namespaces.register(partial(_declare_worker_system_type, SharedSystemState()))
     parts, pipeline = namespaces.root.parts, namespaces.root.pipeline
     gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, forward)
     mirror.log.on_replaced.append(namespaces.close_engines)
@@ -144,8 +145,9 @@ async def _raise_not_active() -> None:
     raise NotActive("the core process handles this path")
 
 
-def _declare_worker_system_type(runtime: NamespaceRuntime) -> EngineType:
-    return replace(declare_system_type(runtime, None), paths=_route_to_core(is_root=runtime.parts.namespace.is_root))
+def _declare_worker_system_type(shared: SharedSystemState, runtime: NamespaceRuntime) -> EngineType:
+    paths = _route_to_core(is_root=runtime.parts.namespace.is_root)
+    return replace(declare_system_type(runtime, None, shared), paths=paths)
 
 
 @cache

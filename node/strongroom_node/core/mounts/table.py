@@ -16,6 +16,8 @@ from strongroom_storage.view import Known, StorageView
 PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
 
+_NAMESPACE_CLASH = "path is already in use by the namespace {}/; a mount cannot be created in or moved to another one"
+
 _FOLDERS = ("mounts/", "auth/")
 
 
@@ -131,7 +133,7 @@ class MountTable:
         self.require_free_in(tx, mount.path, mount.uuid)
         name = mount.path.partition("/")[0]
         if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
-            raise BadRequest(f"path is already in use by the namespace {name}/")
+            raise BadRequest(_NAMESPACE_CLASH.format(name))
         tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
     def require_free_in(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
@@ -169,7 +171,7 @@ class MountTable:
         _require_free_path(path, self.all())
         name = path.partition("/")[0]
         if self._child_names is not None and name.isascii() and self._child_names.index_of(name):
-            raise BadRequest(f"path is in the namespace {name}/; a mount cannot move to another namespace")
+            raise BadRequest(_NAMESPACE_CLASH.format(name))
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:

@@ -12,6 +12,7 @@ from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import UserChange
 from strongroom_node.engines.database.plugins.scram import compute_scram_verifier
+from strongroom_node.engines.database.plugins.tls import is_node_certificate_offered
 from strongroom_node.engines.database.records import CONFIGS, REMOVED, Config
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -75,6 +76,8 @@ class DatabaseEngine(Engine):
         address = parse_address(config).address
         if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user
             self.system.require_host_identity("set a TCP host in connection_url")
+        if "postgresql" in config.plugin_name and is_node_certificate_offered(address.tls, config.tls_files):
+            self.system.require_host_identity("set sslmode in connection_url to disable, require or verify-full")
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
     # --- helpers for request handlers

@@ -1,5 +1,6 @@
 """TLS client contexts for databases, configured with PostgreSQL's `sslmode` values."""
 
+import os
 import ssl
 
 from strongroom_node.engines.database.plugins.port import TLSFiles
@@ -30,3 +31,12 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
             "tls_ca or ca_cert is not a certificate, or private_key does not match tls_certificate"
         ) from None
     return context
+
+
+def is_node_certificate_offered(mode: str, files: TLSFiles) -> bool:
+    """Return whether asyncpg would build the context itself, and load a client certificate of the node's user."""
+    if mode not in {"allow", "prefer"} or files.authority or files.certificate:
+        return False
+    # Unlike `Path`, these functions do not raise if the user has no home directory.
+    default = os.path.expanduser("~/.postgresql/postgresql.crt")  # noqa: PTH111
+    return bool(os.environ.get("PGSSLCERT")) or os.path.exists(default)  # noqa: PTH110
