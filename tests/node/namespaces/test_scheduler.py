@@ -1,0 +1,113 @@
+"""Scheduled work runs in namespaces that get no requests, and an idle namespace is never opened."""
+
+import asyncio
+import os
+
+import pytest
+from support.namespaces import Accounts, create_namespaces, list_keys, run_due_work
+from support.node import running_node
+
+from strongroom_node.core.ceremonies.bodies import UnsealBody
+from strongroom_node.sdk.errors import NotFound
+
+MANY = int(os.environ.get("STRONGROOM_NAMESPACES", "500"))
+"""The number of namespaces, and of one tenant's leases. The targets are stated for 10,000."""
+
+DAY = 86400
+
+
+async def fail_over(node) -> None:
+    await node.core._stop_duties()
+    await node.core._start_duties()
+
+
+async def repeat(count: int, request) -> None:
+    for start in range(0, count, 100):
+        await asyncio.gather(*(request(number) for number in range(start, min(count, start + 100))))
+
+
+@pytest.mark.integration
+async def test_startup_failover_and_idle_time_open_no_namespace():
+    async with running_node() as node:
+        await repeat(MANY, lambda number: node.ask("update", f"sys/namespaces/n{number}"))
+        await node.core.keeper.seal()
+        await node.core.keeper.unseal(UnsealBody(key=node.share))
+        await fail_over(node)
+        await run_due_work(node, 61)
+        await node.core.periodic.run_hooks()
+        assert len((await node.ask("scan", "sys/namespaces")).data["keys"]) == MANY
+        assert len((await node.ask("read", "sys/internal/ui/namespaces")).data["keys"]) == MANY
+        assert (await node.ask("read", "sys/usage/namespace")).data["namespaces"] == MANY
+        assert node.core.namespaces.opened_count == 0
+
+
+@pytest.mark.integration
+async def test_a_lease_expires_after_a_failover_while_another_tenant_has_many_due():
+    async with running_node() as node:
+        accounts = Accounts().install(node)
+        await create_namespaces(node, "busy", "quiet")
+        for name in ("busy", "quiet"):
+            await node.ask("update", f"{name}/sys/mounts/accounts", type="accounts")
+        await repeat(MANY, lambda _: node.ask("read", "busy/accounts/creds"))
+        node.time += 1
+        quiet = (await node.ask("read", "quiet/accounts/creds")).secret.lease_id
+        node.time += 601
+        await fail_over(node)
+        async with asyncio.timeout(60):
+            while quiet in accounts.existing:
+                await asyncio.sleep(0)
+            assert len(accounts.existing) > MANY / 2, "it did not wait for the other tenant"
+            await run_due_work(node)
+        assert not accounts.existing
+
+
+@pytest.mark.integration
+async def test_a_namespace_falls_asleep_with_every_engine_that_has_periodic_work(node):
+    for kind in ("kv-v2", "transit", "pki", "database"):
+        await node.ask("update", f"b/sys/mounts/{kind}", type=kind)
+    for kind in ("approle", "aws", "cert", "jwt"):
+        await node.ask("update", f"b/sys/auth/{kind}", type=kind)
+    await run_due_work(node, 61)
+    assert list_keys(node, "namespaces/due") == []
+
+
+@pytest.mark.integration
+async def test_periodic_work_wakes_a_closed_namespace_when_it_is_due(node):
+    await node.ask("update", "b/sys/mounts/transit", type="transit")
+    await node.ask("update", "b/transit/keys/k", auto_rotate_period="24h")
+    await node.ask("update", "b/sys/auth/approle", type="approle")
+    await node.ask("update", "b/auth/approle/role/r", secret_id_ttl="1h")
+    await node.ask("update", "b/auth/approle/role/r/secret-id")
+    await node.ask("update", "b/sys/mounts/pki", type="pki")
+    await node.ask("update", "b/pki/root/generate/internal", common_name="ca", key_type="ec", ttl="700h")
+    crl = (await node.ask("read", "b/pki/cert/crl")).data["certificate"]
+    await run_due_work(node, 61)
+    await run_due_work(node, 61)
+    await fail_over(node)
+    opened = node.core.namespaces.opened_count
+    await run_due_work(node, 3000)
+    assert node.core.namespaces.opened_count == opened
+    await run_due_work(node, 600)
+    assert not [key for key in list_keys(node, f"ns/{node.ids['b']}/auth") if "/due/" in key]
+    await run_due_work(node, DAY)
+    assert (await node.ask("read", "b/transit/keys/k")).data["latest_version"] == 2
+    await node.ask("delete", "b/sys/mounts/transit")
+    await run_due_work(node, 61)
+    await run_due_work(node, 1.7 * DAY)
+    assert (await node.ask("read", "b/pki/cert/crl")).data["certificate"] != crl
+
+
+async def test_a_failing_namespace_is_postponed_and_others_continue(node):
+    for prefix in ("a/", "b/"):
+        await node.ask("read", f"{prefix}accounts/creds")
+
+    async def fail(**_options):
+        raise NotFound
+
+    with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
+        runtime.parts.expiration.run_until_idle = fail
+        await run_due_work(node, 601)
+    assert [lease_id[-6:] for lease_id in node.accounts.existing] == [node.ids["a"]]
+    await fail_over(node)
+    await run_due_work(node, 61)
+    assert not node.accounts.existing

@@ -1,0 +1,61 @@
+"""Scopes below a prefix, and the hook for writes of tenants."""
+
+import pytest
+
+from strongroom_cluster.store import open_store
+from strongroom_storage.scope import PrefixScope
+
+
+@pytest.fixture
+async def barrier():
+    store = open_store(None)
+    await store.start()
+    await store.barrier.keyring.initialize(bytes(32))
+    store.barrier.unseal(bytes(32))
+    yield store.barrier
+    await store.close()
+
+
+async def test_each_scope_has_its_own_keys_and_generations(barrier):
+    first, second = PrefixScope(barrier, "ns/a/"), PrefixScope(barrier, "ns/b/")
+    generations = {first.generation("policy")}
+    for _ in range(2):
+        with first.view("sys/").transaction() as tx:
+            tx.put("x", b"1")
+            first.mark_changed(tx, "policy")
+        await tx.commit()
+        generations.add(first.generation("policy"))
+    assert len(generations) == 3
+    assert (barrier.whole.get("ns/a/sys/x"), second.view("sys/").get("x")) == (b"1", None)
+    assert second.generation("policy") == first.generation("mounts") == barrier.generation("policy") == 0
+    barrier.on_store_replaced()
+    with barrier.whole.transaction() as tx:
+        tx.put("other", b"")
+    await tx.commit()
+    assert first.generation("policy") not in generations
+
+
+async def test_the_hook_sees_the_size_changes_of_tenant_writes_including_those_in_flight(barrier):
+    seen = []
+    barrier.on_tenant_write = lambda tx: seen.append(tx.list_size_changes())
+    for key, value, waits in (
+        ("x", b"1", True),
+        ("ns/a/x", b"12", True),
+        ("ns/a/x", b"123", False),
+        ("ns/a/x", None, True),
+    ):
+        with barrier.whole.transaction() as tx:
+            tx.delete(key) if value is None else tx.put(key, value)
+        if waits:
+            await tx.commit()
+    assert seen == [[("ns/a/x", -1, 2)], [("ns/a/x", 2, 3)], [("ns/a/x", 3, -1)]]
+
+
+async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):
+    barrier.on_tenant_write = lambda tx: 1 / 0
+    tx = barrier.whole.transaction()
+    with pytest.raises(ZeroDivisionError), tx:  # noqa: PT012
+        tx.put("x", b"")
+        tx.put("ns/a/x", b"")
+    assert await tx.commit() == 0
+    assert barrier.whole.get("x") is None
