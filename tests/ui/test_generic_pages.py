@@ -168,27 +168,29 @@ def test_opening_a_page_creates_no_lease_and_submitting_it_does(tab, api):
 async def prepare_directory(slapd, api):
     tree, mount = await create_managed_tree(slapd), api.mount("ldap")
     api.write(f"{mount}/config", **tree.config)
-    api.write(f"{mount}/static-role/shop/app", username="app", rotation_period="1h")
+    api.write(f"{mount}/role/shop/web", **tree.role)
+    api.write(f"{mount}/static-role/app", username="app", rotation_period="1h")
     api.write(f"{mount}/library/desk", service_account_names="desk1")
     return mount
 
 
-def test_an_ldap_password_is_found_in_its_folder_and_an_account_is_checked_out(tab, api, slapd):
+def test_an_ldap_password_is_masked_and_an_account_is_checked_out(tab, api, slapd):
     with ThreadPoolExecutor(1) as pool:  # Playwright's event loop owns this thread
         mount = pool.submit(asyncio.run, prepare_directory(slapd, api)).result()
     main = tab.page.locator("main")
     tab.go(f"{mount}/config")
     expect(main).to_contain_text(slapd.tls_url)
     assert not main.locator(".mask").count(), "a response field is not declared"
-    tab.go(f"{mount}/static-role/")
+    tab.go(f"{mount}/role/")
     tab.click("shop/")
-    expect(main.get_by_text("app", exact=True)).to_be_visible()
-    tab.go(f"{mount}/static-role/shop/app")
+    expect(main.get_by_text("web", exact=True)).to_be_visible()
+    tab.go(f"{mount}/static-role/")
+    tab.click("app")
     tab.click("Static cred")
     expect(main.locator("dl")).to_contain_text("Last password")
-    assert api.read(f"{mount}/static-cred/shop/app")["password"] not in tab.page.content()
+    assert api.read(f"{mount}/static-cred/app")["password"] not in tab.page.content()
     tab.go(f"{mount}/library/desk")
-    tab.click("Check out")
+    tab.click("Check-out")
     tab.click("Submit")
     expect(main.locator("dl")).to_contain_text("desk1")
     api.write(f"{mount}/library/manage/desk/check-in")

@@ -80,7 +80,10 @@ NOT_IMPORTED = {
     "vault_kubernetes_secret_backend": {"service_account_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions"},
     "vault_ldap_auth_backend": {"bindpass", "client_tls_cert", "client_tls_key"},
-    "vault_ldap_secret_backend": {"bindpass"},
+    "vault_ldap_secret_backend": {"bindpass", "certificate"},
+    "vault_ldap_secret_backend_dynamic_role": {"mount", "role_name"},
+    "vault_ldap_secret_backend_library_set": {"mount", "name"},
+    "vault_ldap_secret_backend_static_role": {"mount", "role_name"},
     "vault_okta_auth_backend": {"token"},
     "vault_pki_secret_backend_key": {"key_bits", "type"},
     "vault_rabbitmq_secret_backend": {

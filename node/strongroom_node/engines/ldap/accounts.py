@@ -18,8 +18,10 @@ ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
 """Escaped, a name of four-byte characters still fits in a search filter."""
 DN_CHARACTERS_MAX: Final = 4096
 
+NO_ATTRIBUTES: Final = ("1.1",)
+"""Requests only the DNs of search results (RFC 4511, section 4.5.1.8)."""
+
 _ANY_ENTRY: Final = filters.encode("(objectClass=*)")
-_NO_ATTRIBUTES: Final = ("1.1",)
 _SEPARATOR: Final = re.compile(r" ?([,=+]) ?")
 
 StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
@@ -32,11 +34,11 @@ def normalize_dn(dn: str) -> str:
 
 async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = "", value: str = "") -> list[str]:
     """Return the DN of `base` if it exists or, with `attribute`, the DNs of up to two matching entries below it."""
-    search = Search(base, _ANY_ENTRY, _NO_ATTRIBUTES, Scope.BASE)
+    search = Search(base, _ANY_ENTRY, NO_ATTRIBUTES, Scope.BASE)
     if attribute:
         aliases = ALIASES[engine.get_config().settings.dereference_aliases]
         encoded = filters.encode(f"({attribute}={filters.escape(value)})")
-        search = Search(base, encoded, _NO_ATTRIBUTES, aliases=aliases, entries_max=2)
+        search = Search(base, encoded, NO_ATTRIBUTES, aliases=aliases, entries_max=2)
     try:
         return [entry.dn for entry in await engine.call("search", lambda connection: connection.search(search))]
     except DirectoryErrorResult as error:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from strongroom_node.engines.ldap.accounts import normalize_dn, search_entries
+from strongroom_node.engines.ldap.accounts import NO_ATTRIBUTES, normalize_dn, search_entries
 from strongroom_node.engines.ldap.engine import RESPONSE_SECONDS_MAX, ChangeRejected, LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES
 from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account
@@ -12,7 +12,15 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
 from strongroom_node.sdk.intents import Creation
-from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Modification, ModifyOperation
+from strongroom_node.sdk.ldap import filters
+from strongroom_node.sdk.ldap.connection import (
+    Connection,
+    DirectoryErrorResult,
+    Modification,
+    ModifyOperation,
+    Scope,
+    Search,
+)
 from strongroom_node.sdk.ldap.ldif import AddRecord, ChangeRecord, DeleteRecord, ModifyRecord, parse_ldif
 from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.path import Path, Where
@@ -27,11 +35,14 @@ SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before revocation runs a second time, because a directory cannot time out a request that a node sends late."""
 
 _VERBS: Final = {AddRecord: "add", ModifyRecord: "modify", DeleteRecord: "delete"}
-_VALUE_IS_AS_REQUESTED: Final = frozenset(
-    {ResultCode.NO_SUCH_ATTRIBUTE, ResultCode.ATTRIBUTE_OR_VALUE_EXISTS, ResultCode.ENTRY_ALREADY_EXISTS}
+_ALREADY_IN_EFFECT: Final = frozenset(
+    {
+        ResultCode.NO_SUCH_OBJECT,
+        ResultCode.NO_SUCH_ATTRIBUTE,
+        ResultCode.ATTRIBUTE_OR_VALUE_EXISTS,
+        ResultCode.ENTRY_ALREADY_EXISTS,
+    }
 )
-_MEMBER_NOT_IN_GROUP: Final = ("00000561", "00000525")
-"""How Active Directory's diagnostic starts if the member to remove is not in the group, or does not exist."""
 
 
 async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Response | None:
@@ -120,19 +131,32 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
     try:
         await _apply(engine, "remove", record, password)
     except ChangeRejected as error:
-        is_value = error.result.code in _VALUE_IS_AS_REQUESTED or error.result.diagnostic.startswith(
-            _MEMBER_NOT_IN_GROUP
-        )
-        if not is_value and error.result.code != ResultCode.NO_SUCH_OBJECT:
+        code = error.result.code
+        # Active Directory is "unwilling" to remove a member that is not in the group.
+        is_unwilling = code == ResultCode.UNWILLING_TO_PERFORM
+        if code not in _ALREADY_IN_EFFECT and not is_unwilling:
             raise
-        # One value that is already gone fails the whole request, and the others would stay.
-        parts = split_modifications(record.modifications) if is_value and isinstance(record, ModifyRecord) else []
-        if len(parts) > 1:
+        parts = _split_modifications(record.modifications) if isinstance(record, ModifyRecord) else []
+        if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
             for part in parts:
                 await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
+        elif is_unwilling and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
+            raise
 
 
-def split_modifications(modifications: Sequence[Modification]) -> list[Modification]:
+async def _is_value_deleted(engine: LDAPSecretsEngine, dn: str, modification: Modification) -> bool:
+    """Return whether a modification deletes a value that a search shows the entry not to have."""
+    if modification.operation is not ModifyOperation.DELETE or not modification.values:
+        return False
+    value = filters.escape(modification.values[0].decode(errors="replace"))
+    try:
+        search = Search(dn, filters.encode(f"(!({modification.attribute}={value}))"), NO_ATTRIBUTES, Scope.BASE)
+        return bool(await engine.call("search", lambda connection: connection.search(search)))
+    except (filters.FilterInvalid, DirectoryErrorResult):
+        return False
+
+
+def _split_modifications(modifications: Sequence[Modification]) -> list[Modification]:
     """Return equivalent modifications that each add or delete at most one value."""
     parts: list[Modification] = []
     for each in modifications:

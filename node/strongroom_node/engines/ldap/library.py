@@ -72,8 +72,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     name = SETS.key(request)
     if name.startswith("manage/") or name.endswith(_ACTIONS):
         raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_ACTIONS)}")
-    with engine.view.transaction() as tx:  # on a standby, this forwards the request before the directory is contacted
-        before = SETS.get(tx, name)
+    before = SETS.get(engine.view, name)
     library = _update_set(before, request)
     previous_names = before.service_account_names if before else ()
     added: dict[str, LibraryAccount] = {}

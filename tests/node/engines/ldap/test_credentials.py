@@ -12,7 +12,7 @@ from support.scripted_auth import log_in, mount_scripted
 
 from strongroom_node.engines.ldap import credentials, engine
 from strongroom_node.sdk.errors import BadRequest, NotFound, SystemRejected, SystemUnreachable
-from strongroom_node.sdk.ldap.connection import Modification, ModifyOperation
+from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Modification, ModifyOperation
 
 
 @pytest.fixture(autouse=True)
@@ -135,6 +135,23 @@ async def test_revocation_removes_what_is_left_after_changes_by_hand(node, tree)
         await admin.modify(tree.dn("team"), [Modification(ModifyOperation.DELETE, "ou", (b"a",))])
     await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert await tree.read_entries() == before
+
+
+async def test_an_unwilling_directory_fails_revocation_only_while_the_member_is_in_the_group(node, tree, monkeypatch):
+    response = await node.ask("read", "ldap/creds/app")
+    lease, modify = {"lease_id": response.secret.lease_id, "sync": True}, Connection.modify
+
+    async def refuse(*_arguments):
+        raise DirectoryErrorResult(53)
+
+    monkeypatch.setattr(Connection, "modify", refuse)
+    assert "unwilling to perform" in str(await node.refusal("update", "sys/leases/revoke", **lease))
+    assert response.data["username"] not in await tree.read_entries(), "the later records were skipped"
+    member = Modification(ModifyOperation.DELETE, "member", (tree.dn(response.data["username"]).encode(),))
+    async with tree.connect() as admin:
+        await modify(admin, tree.dn("team"), [member])
+    await node.ask("update", "sys/leases/revoke", **lease)
+    assert not await list_leases(node)
 
 
 async def test_a_display_name_cannot_change_the_ldif(node, tree):
