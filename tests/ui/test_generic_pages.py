@@ -190,7 +190,7 @@ def test_an_ldap_password_is_masked_and_an_account_is_checked_out(tab, api, slap
     expect(main.locator("dl")).to_contain_text("Last password")
     assert api.read(f"{mount}/static-cred/app")["password"] not in tab.page.content()
     tab.go(f"{mount}/library/desk")
-    tab.click("Check-out")
+    tab.click("Check out")
     tab.click("Submit")
     expect(main.locator("dl")).to_contain_text("desk1")
     api.write(f"{mount}/library/manage/desk/check-in")

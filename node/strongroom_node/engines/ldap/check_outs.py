@@ -119,7 +119,7 @@ async def _renew_lease(engine: LDAPSecretsEngine, request: Request) -> Response:
 
 CHECK_OUT: Final = SecretType("checkout-creds", _revoke_lease, renew=_renew_lease)
 
-_NAME: Final = {"name": Name("Name of the set.", of="library")}
+_NAME: Final = {"name": Name("Name of the set.")}
 
 
 def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:

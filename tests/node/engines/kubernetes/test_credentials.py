@@ -8,6 +8,7 @@ import pytest
 import trustme
 from support.fake_kubernetes import FakeObjectStore
 from support.fake_vault import TLSServer, running_fake
+from support.namespaces import create_namespaces, run_due_work
 from support.node import running_node
 from support.real_services import Kubernetes
 from support.scripted_auth import log_in, mount_scripted
@@ -263,3 +264,20 @@ async def test_a_node_in_a_pod_needs_no_settings(node, cluster, config, tmp_path
     assert (await node.ask("update", "k8s/creds/app")).data["service_account_token"]
     await node.ask("update", "k8s/config", disable_local_ca_jwt=True)
     assert "service_account_jwt is not set" in str(await node.refusal("update", "k8s/creds/app"))
+
+
+async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(cluster.port))
+    (tmp_path / "token").write_text(config["service_account_jwt"])
+    await create_namespaces(node, "a")
+    await node.ask("update", "a/sys/mounts/k8s", type="kubernetes")
+    await node.ask("update", "a/k8s/roles/app", allowed_kubernetes_namespaces=namespace, generated_role_rules=RULES)
+    for field in ("kubernetes_host", "service_account_jwt"):
+        await node.ask("update", "a/k8s/config", **config | {field: ""})
+        assert f"set {field}" in str(await node.refusal("update", "a/k8s/creds/app"))
+    await node.ask("update", "a/k8s/config", **config)
+    await node.ask("update", "a/k8s/creds/app", ttl="1h")
+    assert len(list_objects(cluster, namespace)) == 3
+    await run_due_work(node, 3601)
+    assert not list_objects(cluster, namespace)
