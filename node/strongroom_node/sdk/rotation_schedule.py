@@ -82,7 +82,7 @@ class RotationTimes(NamedTuple):
         return max(now, self.compute_next(passwords.changed_at))
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
-        """Return the next scheduled time if the window is closed, or None if the rotation may run now or has begun."""
+        """Return the next scheduled time if the window is closed, or None if the rotation may run now or is pending."""
         if not self.schedule or passwords.next:
             return None
         schedule = Schedule(self.schedule, self.window)
