@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
+import structlog
 
 from strongroom_node.sdk.cloud.crc32c import compute_crc32c
 from strongroom_node.sdk.cloud.gcp import (
@@ -21,9 +22,9 @@ from strongroom_node.sdk.cloud.gcp import (
     convert_response,
     parse_key_file,
 )
-from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
 from strongroom_node.sdk.encoding import encode_base64
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 from strongroom_node.seals.kms import KMSSeal
 from strongroom_node.seals.registry import SealType
@@ -42,6 +43,13 @@ ADDITIONAL_DATA: Final = b"strongroom seal"
 
 _NAME: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
 _CORRUPTED: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"
+_REASONS: Final = {
+    "FAILED_PRECONDITION": "the key version is disabled or destroyed, or the key is not one for encryption",
+    "NOT_FOUND": "there is no such key in this project and region",
+    "PERMISSION_DENIED": "the credentials lack the permission, the key does not exist, or the API is not enabled",
+}
+
+_log = structlog.get_logger("seal")
 
 
 class _EncryptResponse(msgspec.Struct):
@@ -99,12 +107,9 @@ class CloudKMSKeyService:
             return convert_response(response, kind)
         except TimeoutError:
             raise SealUnavailable("no response from Cloud KMS in time") from None
-        except SystemUnreachable as error:
-            raise SealUnavailable(str(error)) from None
-        except SystemRejected as error:
-            raise SealRefused(str(error)) from None
-        except CloudError as error:
-            raise _classify_rejection(method, error) from None
+        except (SystemUnreachable, SystemRejected, CloudError) as error:
+            _log.warning("cloud kms call failed", reason=str(error))
+            raise _classify_error(method, error) from None
 
     def __repr__(self) -> str:
         """Show the key's resource name."""
@@ -115,12 +120,19 @@ def _encode_checked(name: str, content: bytes) -> dict[str, str]:
     return {name: encode_base64(content), f"{name}Crc32c": str(compute_crc32c(content))}
 
 
-def _classify_rejection(method: str, error: CloudError) -> SealError:
+def _classify_error(method: str, error: RequestError) -> SealError:
+    """Return the seal error. The seal status is public, so it omits Google's message, which names keys and accounts."""
+    if isinstance(error, CloudThrottled):
+        return SealUnavailable(f"GCP throttled the call to {method}")
+    if isinstance(error, SystemUnreachable):
+        return SealUnavailable(f"GCP or its metadata server is unreachable, or failed the call to {method}")
+    if not isinstance(error, CloudError):
+        return SealRefused("GCP rejects the credentials, or none were found")
     if error.code == "INVALID_ARGUMENT" and "checksum" in error.reason:
         return SealUnavailable(_CORRUPTED)
     if error.code == "INVALID_ARGUMENT" and method == "decrypt":
         return UnwrapFailed("Cloud KMS: the stored key was not wrapped by this key, or was changed")
-    return SealRefused(str(error))
+    return SealRefused(f"Cloud KMS rejected the call to {method}: {_REASONS.get(error.code, f'status {error.status}')}")
 
 
 def _build_key_name(stanza: SealStanza) -> str:

@@ -79,18 +79,19 @@ async def test_a_corrupted_response_is_never_used(gcp, seal):
             await call
 
 
-async def test_a_rejection_names_its_cause(gcp, seal, account, crypto_key):
+async def test_a_rejection_names_its_cause_but_no_key_or_account(gcp, seal, account, crypto_key):
     blob = await seal.wrap(KEY)
     causes = {
-        "DISABLED": lambda: setattr(crypto_key, "is_enabled", False),
-        "NOT_FOUND": gcp.kms.keys.clear,
-        "useToDecrypt": account.permissions.clear,
-        "invalid_grant": lambda: (account.keys.clear(), gcp.tokens.clear()),
+        "disabled": lambda: setattr(crypto_key, "is_enabled", False),
+        "no such key": gcp.kms.keys.clear,
+        "lack the permission": account.permissions.clear,
+        "rejects the credentials": lambda: (account.keys.clear(), gcp.tokens.clear()),
     }
     for cause, break_seal in causes.items():
         break_seal()
-        with pytest.raises(SealRefused, match=cause):
+        with pytest.raises(SealRefused, match=cause) as rejection:
             await seal.unwrap(blob)
+        assert PROJECT not in str(rejection.value), "the seal status is public"
 
 
 async def test_credentials_may_be_inline(gcp, account, crypto_key):
