@@ -1,5 +1,6 @@
 """A server process before the fake GCP, as hvac, the CLI, the agent and the manual use it."""
 
+import json
 import subprocess
 import time
 from contextlib import closing
@@ -9,6 +10,7 @@ import hvac.exceptions as errors
 import pytest
 from support.fake_cloud import CloudClock
 from support.gcp import PROJECT, running_gcp
+from support.gcp.mounts import PROJECT_NAME, SCOPE
 from support.manual import PROJECT as REPOSITORY
 from support.manual import read_steps, run_steps
 from support.server import BINARY, clean_environment, running_dev
@@ -125,3 +127,27 @@ def test_the_agent_logs_in(server, root, mount, deploy_key, tmp_path, kind, role
     result = run_cli(server, tmp_path, "agent", f"-config={tmp_path}/agent.hcl", **credentials)
     assert result.returncode == 0, result.stderr
     assert root.auth.token.lookup((tmp_path / "token").read_text())["data"]["meta"]["role"] == role
+
+
+def test_hvac_manages_the_secrets_engine(root, gcp, root_key, unique):
+    root.sys.enable_secrets_engine("gcp", path=(mount := unique("gcp")))
+    api, at = root.secrets.gcp, {"mount_point": mount}
+    api.configure(root_key.file, max_ttl=3600, **at)
+    assert api.read_config(**at)["data"]["max_ttl"] == 3600
+    bindings = {"resource": {PROJECT_NAME: {"roles": ["roles/viewer"]}}}
+    api.create_or_update_roleset("keys", PROJECT, bindings, "service_account_key", **at)
+    api.create_or_update_roleset("tokens", PROJECT, bindings, token_scopes=[SCOPE], **at)
+    assert api.read_roleset("keys", **at)["data"]["bindings"] == {PROJECT_NAME: ["roles/viewer"]}
+    assert api.list_rolesets(**at)["data"]["keys"] == ["keys", "tokens"]
+    api.rotate_roleset_account("tokens", **at)
+    api.rotate_roleset_account_key("tokens", **at)
+    assert api.generate_oauth2_access_token("tokens", **at)["data"]["token"] in gcp.tokens
+    assert api.generate_service_account_key("keys", **at)["lease_duration"] == 3600
+    root.sys.disable_secrets_engine(mount)
+    assert not [email for email in gcp.iam.accounts if email.startswith(("vaultkeys", "vaulttokens"))]
+
+
+def test_the_page_of_the_secrets_engine_runs_as_printed(server, root_key, deploy_key, tmp_path):
+    (tmp_path / "strongroom-key.json").write_text(root_key.file)
+    run_page(server, tmp_path, "engines/gcp.md")
+    assert json.loads((tmp_path / "deploy.json").read_text())["private_key_id"] in deploy_key.account.keys

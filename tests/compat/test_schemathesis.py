@@ -35,12 +35,39 @@ LEFT_OUT = (
     "/database/(config/{name}|reset|reload|rotate-root|rotate-role)(/|$)",
     "/consul/(config/access|creds)(/|$)",
     "/azure/(login|rotate-root|creds/{name}|roles/{name})$",
+    "/auth/gcp/login$|/gcp/(config/rotate-root|(roleset|static-account|impersonated-account)/{name})$",
     "^/(kubernetes|ldap)/config$",
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
-METHODS = ("approle", "aws", "azure", "cert", "github", "jwt", "kubernetes", "ldap", "okta", "radius", "userpass")
-ENGINES = ("aws", "azure", "consul", "database", "kubernetes", "ldap", "pki", "rabbitmq", "ssh", "totp", "transit")
+METHODS = (
+    "approle",
+    "aws",
+    "azure",
+    "cert",
+    "gcp",
+    "github",
+    "jwt",
+    "kubernetes",
+    "ldap",
+    "okta",
+    "radius",
+    "userpass",
+)
+ENGINES = (
+    "aws",
+    "azure",
+    "consul",
+    "database",
+    "gcp",
+    "kubernetes",
+    "ldap",
+    "pki",
+    "rabbitmq",
+    "ssh",
+    "totp",
+    "transit",
+)
 
 
 @pytest.fixture

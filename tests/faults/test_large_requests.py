@@ -133,8 +133,13 @@ def list_largest_requests():
     yield "database/config/shop", {**connection, "connection_url": "postgresql://user:pw@127.0.0.1:1/shop"}
     yield "database/roles/large", {"db_name": "shop", "creation_statements": ['CREATE ROLE "{{name}}";', *grants]}
 
+    yield "gcp/config", {"credentials": build_gcp_key_file(leaf.key_pem)}
     yield "identity/group", {"name": "large", "policies": [f"policy-{number}" for number in range(1_000)]}
     yield "sys/policies/acl/large", {"policy": POLICY}
+
+
+def build_gcp_key_file(key_pem):
+    return json.dumps({"client_email": "a@shop.iam.gserviceaccount.com", "private_key_id": "1", "private_key": key_pem})
 
 
 def format_ssh_key(key):

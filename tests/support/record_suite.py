@@ -121,6 +121,10 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
         "static-role/{name+}": "the directory is searched for the account",
     },
     "secrets/azure": {"roles/{name}": "its names are resolved in Azure"},
+    "secrets/gcp": {
+        "config": {"ttl": 60, "max_ttl": 3600},
+        **{f"{folder}/{{name}}": "needs GCP" for folder in ("roleset", "static-account", "impersonated-account")},
+    },
     "ssh": {
         "config/ca": "written once, until it is deleted",
         "config/zeroaddress": "names roles that must be there",

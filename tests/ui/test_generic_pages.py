@@ -74,7 +74,7 @@ def fill_form(tab, values):
 
 def test_every_builtin_type_has_an_item_below():
     builtin = {*engine_registry.BUILTIN, *(f"auth/{name}" for name in auth_registry.BUILTIN)}
-    assert builtin - {"kv", "cubbyhole", "azure"} <= ITEMS.keys()  # a role of azure needs the cloud
+    assert builtin - {"kv", "cubbyhole", "azure", "gcp"} <= ITEMS.keys()  # their items need the cloud
 
 
 @pytest.mark.parametrize("kind", limit_cases(ITEMS, 3))

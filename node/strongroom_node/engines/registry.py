@@ -11,6 +11,7 @@ BUILTIN: Final[dict[str, str]] = {
     "consul": "strongroom_node.engines.consul",
     "cubbyhole": "strongroom_node.engines.cubbyhole",
     "database": "strongroom_node.engines.database",
+    "gcp": "strongroom_node.engines.gcp",
     "kubernetes": "strongroom_node.engines.kubernetes",
     "kv": "strongroom_node.engines.kv",
     "ldap": "strongroom_node.engines.ldap",

@@ -17,7 +17,6 @@ SCHEMAS = {"resource": "resource_schemas", "data": "data_source_schemas", "ephem
 MISSING_ENGINES = {
     "ad": ["ad_*"],
     "alicloud": ["alicloud_secret_*", "alicloud_access_credentials"],
-    "gcp": ["gcp_secret_*", "gcp_oauth2_access_token", "gcp_service_account_key"],
     "mongodbatlas": ["mongodbatlas_*"],
     "nomad": ["nomad_*"],
     "terraform": ["terraform_*"],
@@ -44,6 +43,9 @@ EXCLUSIONS = {
         *("config_ui_custom_message", "egp_policy", "managed_keys", "mfa_*", "namespace*", "quota_lease_count"),
         *("rgp_policy", "rotation_policy", "secrets_sync_*", "transit_cmac", "pki_secret_backend_cert_metadata"),
         *("pki_secret_backend_config_cmpv2", "pki_secret_backend_config_est", "pki_secret_backend_config_scep"),
+    ],
+    "every write or read calls GCP, which the servers of these tests cannot reach": [
+        *("gcp_secret_roleset", "gcp_secret_*_account", "gcp_oauth2_access_token", "gcp_service_account_key"),
     ],
     "external Go plugins, which Strongroom does not run": ["plugin", "plugin_pinned_version", "plugin_runtime*"],
     "they call Azure, which is a fake only in the engine's own tests": [

@@ -63,6 +63,7 @@ NOT_IMPORTED = {
     "vault_database_secret_backend_connection": {"password", "password_wo_version", "private_key", "verify_connection"},
     "vault_database_secrets_mount": {"engine_count", "password", "verify_connection"},
     "vault_gcp_auth_backend": {"credentials"},
+    "vault_gcp_secret_backend": {"credentials"},
     "vault_generic_endpoint": {
         "data_json",
         "disable_delete",

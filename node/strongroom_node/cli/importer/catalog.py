@@ -56,6 +56,7 @@ ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "azure": (_config("config", "client_secret", "client_id", is_manual=True), _ROLES),
     "consul": (_config("config/access", "token", is_manual=True), _ROLES),
     "database": (_config("config/", "password"), _ROLES),
+    "gcp": (_config("config", "credentials", is_manual=True),),
     "kubernetes": (_config("config", "service_account_jwt", is_manual=True), _ROLES),
     "kv-v1": (),
     "kv-v2": (_config("config"),),
@@ -68,6 +69,7 @@ ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
 }
 
 _STATIC_ROLE: Final = "static role: creating it rotates the credential, so create it at the cutover"
+_GCP_ACCOUNT: Final = "GCP account: writing it calls GCP, so write it again once the mount has credentials"
 
 AUTH_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "aws": {"roletag-denylist/": "denied role tag: the key that signs tags is not returned, so issue new tags"},
@@ -76,6 +78,7 @@ AUTH_OMISSIONS: Final[dict[str, dict[str, str]]] = {
 ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "aws": {"static-roles/": _STATIC_ROLE},
     "database": {"static-roles/": _STATIC_ROLE},
+    "gcp": dict.fromkeys(("rolesets/", "static-accounts/", "impersonated-accounts/"), _GCP_ACCOUNT),
     "ldap": {"static-role/": _STATIC_ROLE, "library/": "library set: create it at the cutover"},
     "pki": {"issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or sign a new one"},
     "rabbitmq": {"config/connection": "the source does not return the connection: write it again"},

@@ -67,9 +67,10 @@ class _TokenResponse(msgspec.Struct):
     expires_in: float = ASSERTION_TTL_SECONDS
 
 
-def parse_key_file(text: str) -> ServiceAccountKey:
-    """Parse and validate a JSON key file. Blocks for about 50 ms. Raises BadRequest, which never quotes the file.
+def parse_key_file(text: str, *, is_from_google: bool = False) -> ServiceAccountKey:
+    """Parse and validate a JSON key file. Raises BadRequest, which never quotes the file.
 
+    Blocks for about 50 ms to check the RSA key's consistency, unless the file came directly from Google.
     Other types of credentials are rejected, because they can make the node read its files and fetch URLs.
     """
     if len(text) > KEY_FILE_CHARACTERS_MAX:
@@ -92,7 +93,7 @@ def parse_key_file(text: str) -> ServiceAccountKey:
         raise BadRequest(f"invalid credentials: {error}") from None
     if not EMAIL.fullmatch(key.client_email) or not key.private_key_id:
         raise BadRequest("invalid credentials: client_email and private_key_id must identify a service account's key")
-    _load_private_key(key.private_key, is_validated=False)
+    _load_private_key(key.private_key, is_validated=is_from_google)
     return key
 
 

@@ -3,7 +3,6 @@
 URLs name the project whenever it is known: with the wildcard `-`, GCP reports a missing object as 403 instead of 404.
 """
 
-import asyncio
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -102,10 +101,10 @@ async def create_key(
     return convert_response(response, KeyResource)
 
 
-async def parse_created_key(key: KeyResource) -> ServiceAccountKey:
+def parse_created_key(key: KeyResource) -> ServiceAccountKey:
     """Parse the key file in the response to a key's creation. Raises SystemUnreachable."""
     try:
-        return await asyncio.to_thread(parse_key_file, decode_base64(key.private_key_data).decode())
+        return parse_key_file(decode_base64(key.private_key_data).decode(), is_from_google=True)
     except (ValueError, BadRequest):
         raise SystemUnreachable(f"GCP sent an invalid key file for the key {key.id}") from None
 

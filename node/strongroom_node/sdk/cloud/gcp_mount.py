@@ -141,7 +141,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         except CloudError as error:
             hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if error.code == "FAILED_PRECONDITION" else ""
             raise BadRequest(f"{error}{hint}") from None
-        return GCPKeyChange(old_key_id=old_key.private_key_id, key=await gcp_iam.parse_created_key(created))
+        return GCPKeyChange(old_key_id=old_key.private_key_id, key=gcp_iam.parse_created_key(created))
 
     async def is_new_key_accepted(self, change: GCPKeyChange) -> bool:
         """Request an access token with the new key."""

@@ -23,6 +23,31 @@ consul/creds/{} get=consul-generate-credentials
 consul/roles get=consul-list-roles
 consul/roles/{} delete=consul-delete-role get=consul-read-role post=consul-write-role
 cubbyhole/{} delete=cubbyhole-delete get=cubbyhole-list post=cubbyhole-write
+gcp/config get=google-cloud-read-configuration post=google-cloud-configure
+gcp/config/rotate-root post=google-cloud-rotate-root-credentials
+gcp/impersonated-account get=google-cloud-list-impersonated-accounts
+gcp/impersonated-account/{} delete=google-cloud-delete-impersonated-account get=google-cloud-read-impersonated-account
+  post=google-cloud-write-impersonated-account
+gcp/impersonated-account/{}/token get=google-cloud-generate-impersonated-account-access-token
+  post=google-cloud-generate-impersonated-account-access-token2
+gcp/impersonated-accounts get=google-cloud-list-impersonated-accounts2
+gcp/key/{} get=google-cloud-generate-roleset-key4 post=google-cloud-generate-roleset-key3
+gcp/roleset get=google-cloud-list-rolesets
+gcp/roleset/{} delete=google-cloud-delete-roleset get=google-cloud-read-roleset post=google-cloud-write-roleset
+gcp/roleset/{}/key get=google-cloud-generate-roleset-key2 post=google-cloud-generate-roleset-key
+gcp/roleset/{}/rotate post=google-cloud-rotate-roleset
+gcp/roleset/{}/rotate-key post=google-cloud-rotate-roleset-key
+gcp/roleset/{}/token get=google-cloud-generate-roleset-access-token2 post=google-cloud-generate-roleset-access-token
+gcp/rolesets get=google-cloud-list-rolesets2
+gcp/static-account get=google-cloud-list-static-accounts
+gcp/static-account/{} delete=google-cloud-delete-static-account get=google-cloud-read-static-account
+  post=google-cloud-write-static-account
+gcp/static-account/{}/key get=google-cloud-generate-static-account-key2 post=google-cloud-generate-static-account-key
+gcp/static-account/{}/rotate-key post=google-cloud-rotate-static-account-key
+gcp/static-account/{}/token get=google-cloud-generate-static-account-access-token2
+  post=google-cloud-generate-static-account-access-token
+gcp/static-accounts get=google-cloud-list-static-accounts2
+gcp/token/{} get=google-cloud-generate-roleset-access-token4 post=google-cloud-generate-roleset-access-token3
 identity/alias post=alias-create
 identity/alias/id get=alias-list-by-id
 identity/alias/id/{} delete=alias-delete-by-id get=alias-read-by-id post=alias-update-by-id

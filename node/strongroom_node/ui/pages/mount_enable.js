@@ -17,6 +17,7 @@ const ENGINES = {
 	ssh: ["SSH", "Signed SSH keys and one-time passwords."],
 	aws: ["AWS", "Short-lived IAM and STS credentials."],
 	azure: ["Azure", "Short-lived service principals."],
+	gcp: ["GCP", "Short-lived tokens and keys."],
 	totp: ["TOTP", "Generate and validate one-time codes."],
 	ldap: ["LDAP", "Directory accounts and passwords."],
 	kubernetes: ["Kubernetes", "Service account tokens."],

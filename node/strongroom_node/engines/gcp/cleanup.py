@@ -1,0 +1,248 @@
+"""Delete what an account's ledger lists and no record needs: roles, keys, and a roleset's service account.
+
+Cleanup runs at the end of each change, and as a task in case the node stops. An entry leaves the ledger when its object
+was deleted. An object that GCP does not find may be too new, so its entry stays until the ledger has settled.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable
+from enum import Enum, auto
+from functools import partial
+from typing import Final, NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp import policies
+from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bindings, subtract_bindings
+from strongroom_node.engines.gcp.engine import REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.records import LEDGERS, ROLESETS, Bindings, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.resources import parse_resource
+from strongroom_node.sdk.cloud import gcp_iam
+from strongroom_node.sdk.cloud.gcp_iam import AccountName, KeyResource, is_not_found
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.tasks import TaskType
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+POLL_INTERVAL_SECONDS: Final = 60.0
+"""How often cleanup looks for an object that GCP does not show yet."""
+CONFLICT_RETRY_SECONDS: Final = 20.0
+CLOCK_SKEW_SECONDS: Final = 30.0
+"""The allowance between this node's clock and the creation times that GCP reports."""
+DELETED_MEMBER_SECONDS: Final = 60 * 86400.0
+"""GCP itself removes a deleted account from all policies within 60 days, so cleanup gives up after that."""
+
+_log = structlog.get_logger("gcp")
+
+
+class AccountState(Enum):
+    """What GCP has under a ledger's email."""
+
+    SAME = auto()
+    MISSING = auto()
+    FOREIGN = auto()
+
+
+class Garbage(NamedTuple):
+    """The entries of a ledger that no record needs."""
+
+    grants: Bindings
+    key_ids: tuple[str, ...]
+    key_attempts: tuple[float, ...]
+    has_account: bool
+
+
+def find_garbage(ledger: Ledger, users: dict[str, ManagedAccount]) -> Garbage:
+    """Compare a ledger with the records that use its account, by their storage keys."""
+    bindings = (canonicalize_bindings(user.bindings) for user in users.values())
+    needed_keys = {user.token_key.private_key_id for user in users.values() if user.token_key is not None}
+    return Garbage(
+        grants=subtract_bindings(ledger.grants, merge_bindings(pair for each in bindings for pair in each.items())),
+        key_ids=tuple(key_id for key_id in ledger.key_ids if key_id not in needed_keys),
+        key_attempts=ledger.key_attempts,
+        has_account=bool(ledger.creation_tag) and not any(key.startswith(ROLESETS.folder) for key in users),
+    )
+
+
+def is_from_attempt(key: KeyResource, attempts: Iterable[float]) -> bool:
+    """Return whether GCP generated a key during one of the requests whose response was lost."""
+    if key.key_origin != "GOOGLE_PROVIDED" or key.valid_after_time is None:
+        return False
+    created_at = key.valid_after_time.timestamp()
+    return any(-CLOCK_SKEW_SECONDS <= created_at - attempt <= REQUEST_SECONDS_MAX for attempt in attempts)
+
+
+class _CleanupRun:
+    """One pass over a ledger's garbage. A rejected step does not stop the others."""
+
+    def __init__(self, engine: GCPSecretsEngine, ledger: Ledger) -> None:
+        self._engine, self._gcp, self._ledger = engine, engine.gcp, ledger
+        self._now = engine.system.now()
+        self._is_settled = self._now >= ledger.settles_at
+        self._state = AccountState.SAME
+        self.errors: list[CloudError] = []
+
+    async def delete(self, garbage: Garbage) -> None:
+        """Delete the garbage. The account goes last, because its members are renamed when it is deleted."""
+        await self._identify_account()
+        for resource, roles in garbage.grants.items():
+            await self._try_step(partial(self._remove_roles, resource, roles))
+        if garbage.has_account:
+            await self._try_step(self._delete_account)
+            return
+        for key_id in garbage.key_ids:
+            await self._try_step(partial(self._delete_key, key_id))
+        if garbage.key_attempts:
+            await self._try_step(self._delete_lost_keys)
+
+    async def _try_step(self, step: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await step()
+        except CloudError as error:
+            self.errors.append(error)
+
+    async def _identify_account(self) -> None:
+        ledger = self._ledger
+        try:
+            account = await gcp_iam.fetch_account(self._gcp, ledger.name)
+        except CloudError as error:
+            if not is_not_found(error):
+                raise
+            self._state = AccountState.MISSING
+            return
+        if not ledger.unique_id and ledger.creation_tag in account.description:
+            self._ledger = replace(ledger, unique_id=account.unique_id)
+        elif ledger.unique_id != account.unique_id:
+            self._state = AccountState.FOREIGN
+
+    async def _store(self, edit: Callable[[Ledger], Ledger]) -> None:
+        await self._engine.store_ledger(self._ledger.name, edit)
+
+    async def _remove_roles(self, name: str, roles: tuple[str, ...]) -> None:
+        ledger, resource, rest = self._ledger, parse_resource(name), self._gcp.rest
+        members = {f"deleted:serviceAccount:{ledger.email}?uid={ledger.unique_id}"}
+        if self._state is not AccountState.FOREIGN:
+            members.add(f"serviceAccount:{ledger.email}")
+
+        async def remove() -> bool:
+            policy = await policies.fetch_policy(self._gcp, resource)
+            if policy.list_roles(members).isdisjoint(roles):
+                return False
+            await self._engine.system.require_active()
+            await policies.write_policy(self._gcp, resource, policy.remove_roles(members, roles))
+            return True
+
+        try:
+            deadline = rest.compute_deadline(CONFLICT_RETRY_SECONDS)
+            is_removed = await rest.retry_until_consistent(remove, is_pending=policies.is_conflict, deadline=deadline)
+        except CloudError as error:
+            is_purged = self._state is not AccountState.SAME and self._now > ledger.settles_at + DELETED_MEMBER_SECONDS
+            if not (is_not_found(error) or is_purged):
+                raise
+            is_removed = False
+        if is_removed or self._is_settled:
+            await self._store(lambda stored: replace(stored, grants=subtract_bindings(stored.grants, {name: roles})))
+
+    async def _delete_account(self) -> None:
+        ledger = self._ledger
+        if self._state is AccountState.SAME:
+            await self._engine.system.require_active()
+            url = AccountName(ledger.project, ledger.unique_id).build_url()  # no other account ever has this ID
+            try:
+                await self._gcp.call("DELETE", url, operation=f"delete the account {ledger.email}")
+            except CloudError as error:
+                if is_not_found(error):
+                    return  # the next pass decides whether it is gone or too new
+                raise
+        elif self._state is AccountState.MISSING and not self._is_settled:
+            return
+        await self._store(lambda stored: replace(stored, creation_tag="", key_ids=(), key_attempts=(), leased_keys={}))
+
+    async def _delete_key(self, key_id: str) -> None:
+        await self._engine.system.require_active()
+        if await gcp_iam.delete_key(self._gcp, self._ledger.name, key_id) or self._is_settled:
+            await self._store(lambda stored: replace(stored, key_ids=tuple(sorted({*stored.key_ids} - {key_id}))))
+
+    async def _delete_lost_keys(self) -> None:
+        """Delete the keys of our own account that were created during an attempt, and that nothing references."""
+        ledger, system = self._ledger, self._engine.system
+        known = {*ledger.key_ids, *(key_id for key_id, lease in ledger.leased_keys.items() if system.has_lease(lease))}
+        for key in await gcp_iam.list_keys(self._gcp, ledger.name) if self._state is AccountState.SAME else ():
+            if key.id not in known and is_from_attempt(key, ledger.key_attempts):
+                await system.require_active()
+                await gcp_iam.delete_key(self._gcp, ledger.name, key.id)
+        if settled := {attempt for attempt in ledger.key_attempts if self._now >= attempt + SETTLE_SECONDS}:
+            await self._store(lambda stored: replace(stored, key_attempts=tuple({*stored.key_attempts} - settled)))
+
+
+def _find_users(source: StorageView | Transaction, ledger: Ledger) -> dict[str, ManagedAccount]:
+    records = {key: source.get_checked(key, ROLESETS.decode) for key in ledger.users}
+    return {key: record for key, record in records.items() if record is not None and record.email == ledger.email}
+
+
+async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
+    """Delete an account's garbage, and return whether none is left. The caller holds the account's lock.
+
+    Raises CloudError after the other steps if GCP rejects one.
+    """
+    if (ledger := LEDGERS.get(engine.view, email)) is None:
+        return True
+    if any(garbage := find_garbage(ledger, _find_users(engine.view, ledger))):
+        run = _CleanupRun(engine, ledger)
+        await run.delete(garbage)
+        if run.errors:
+            raise run.errors[0]
+    with engine.view.transaction() as tx:
+        ledger = LEDGERS.get(tx, email) or ledger
+        users = _find_users(tx, ledger)  # a record may have stopped using the account in the meantime
+        is_clean = not any(find_garbage(ledger, users))
+        LEDGERS.put(tx, email, ledger, None if is_clean and not users else replace(ledger, users=tuple(users)))
+        if is_clean:
+            engine.system.schedule(tx, TASK.name, email, 0)
+    await tx.commit()
+    return is_clean
+
+
+async def try_cleanup(engine: GCPSecretsEngine, email: str) -> list[str]:
+    """Run `clean_up` for a request, and return a warning if it fails. The task must be scheduled already."""
+    try:
+        await clean_up(engine, email)
+    except RequestError as error:
+        return [f"the cleanup of {email} failed, and is retried in the background: {error}"]
+    return []
+
+
+def schedule_cleanup(engine: GCPSecretsEngine, tx: Transaction, email: str, delay_seconds: float) -> None:
+    """Schedule the cleanup of an account in a transaction."""
+    engine.system.schedule(tx, TASK.name, email, engine.system.now() + delay_seconds)
+
+
+async def clean_up_mount(engine: GCPSecretsEngine) -> None:
+    """Delete everything that the mount has created, because it is being disabled. Log what remains."""
+    outage = ""
+    for email in LEDGERS.names(engine.view):
+        async with engine.lock(email):
+            if (ledger := LEDGERS.get(engine.view, email)) is None:
+                continue
+            await engine.store_ledger(ledger.name, partial(replace, users=()))
+            reason = outage or "GCP does not show a new object yet"
+            try:
+                if not outage and await clean_up(engine, email):
+                    continue
+            except (CloudError, SystemRejected, BadRequest) as error:
+                reason = str(error)
+            except SystemUnreachable as error:
+                reason = outage = str(error)  # further calls would only add their timeouts
+            if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
+                remains = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
+                _log.error("objects remain in gcp", mount=engine.mount.path, account=email, reason=reason, **remains)
+
+
+async def _run_task(engine: GCPSecretsEngine, email: str) -> float | None:
+    async with engine.lock(email):
+        with engine.system.connection().asking("remove"):
+            return None if await clean_up(engine, email) else engine.system.now() + POLL_INTERVAL_SECONDS
+
+
+TASK: Final = TaskType("clean-up", _run_task)

@@ -1,0 +1,34 @@
+"""The configuration of a gcp mount: credentials and TTLs."""
+
+from functools import partial
+from typing import Any
+
+from strongroom_node.engines.gcp.engine import GCPSecretsEngine
+from strongroom_node.engines.gcp.records import CONFIG, Config
+from strongroom_node.sdk.cloud.gcp_mount import CREDENTIAL_FIELDS
+from strongroom_node.sdk.fields import Duration
+from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+
+async def _write_config(engine: GCPSecretsEngine, request: Request) -> Response | None:
+    await engine.write_config(request, Config(), partial(apply_request_fields, request=request))
+    return None
+
+
+def _describe_config(config: Config) -> dict[str, Any]:
+    return {"ttl": config.ttl, "max_ttl": config.max_ttl, **config.schedule.describe()}
+
+
+PATHS = CONFIG.paths(
+    "config",
+    fields={
+        **CREDENTIAL_FIELDS,
+        "ttl": Duration("Default TTL of keys and of impersonated tokens."),
+        "max_ttl": Duration("Maximum TTL of keys, including renewals, and of impersonated tokens."),
+    },
+    describe=_describe_config,
+    write=_write_config,
+    help="Configure the credentials for calls to GCP, and TTLs.",
+)

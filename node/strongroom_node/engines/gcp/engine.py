@@ -1,0 +1,85 @@
+"""A gcp mount: its locks, its ledgers, and the errors of its calls."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Final, TypeVar
+from weakref import WeakValueDictionary
+
+from strongroom_node.engines.gcp.records import CONFIG, LEDGERS, Config, Ledger, ManagedAccount
+from strongroom_node.sdk.cloud.gcp_iam import AccountName
+from strongroom_node.sdk.cloud.gcp_mount import GCPMount
+from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError, CloudThrottled
+from strongroom_node.sdk.engine import MountContext
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
+from strongroom_storage.transaction import Transaction
+
+T = TypeVar("T")
+
+REQUEST_SECONDS_MAX: Final = 120.0
+"""An upper bound on a request, which the listener ends after 90 s, and on the call that it may leave in flight."""
+SETTLE_SECONDS: Final = 600.0
+"""After this time, GCP shows every object that a call has created, even if a stalled node sent that call late."""
+
+REJECTIONS: Final = (CloudError, CloudThrottled, SystemRejected, BadRequest)
+"""The errors which show that a call that is not idempotent had no effect."""
+
+
+class GCPSecretsEngine(GCPMount):
+    """A gcp mount. Only the active node changes anything in GCP, so locks in memory are sufficient."""
+
+    config_records = CONFIG
+
+    def __init__(self, context: MountContext) -> None:
+        """Initialize the mount without calling GCP."""
+        super().__init__(context)
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def get_config(self) -> Config:
+        """Return the configuration, or the defaults if none is stored."""
+        return CONFIG.get(self.view) or Config()
+
+    @asynccontextmanager
+    async def lock(self, name: str) -> AsyncIterator[None]:
+        """Serialize the changes of a record, by its storage key, or of an account, by its email. Records come first."""
+        lock = self._locks.setdefault(name, asyncio.Lock())
+        with self.system.connection().waiting():
+            await lock.acquire()
+        try:
+            yield
+        finally:
+            lock.release()
+
+    @contextmanager
+    def serve_request(self, operation: str) -> Iterator[None]:
+        """Track GCP's health during a client's request, and report GCP's rejections as BadRequest."""
+        connection = self.system.connection()
+        connection.require()
+        try:
+            with connection.asking(operation):
+                yield
+        except CloudError as error:
+            raise BadRequest(str(error)) from None
+
+    async def retry_while_new(
+        self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
+    ) -> T:
+        """Repeat a call while it fails because GCP may not know the account or its token key yet."""
+        seconds = min(account.changed_at + REQUEST_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS)
+        rest = self.gcp.rest
+        return await rest.retry_until_consistent(call, is_pending=is_pending, deadline=rest.compute_deadline(seconds))
+
+    def get_ledger(self, account: AccountName) -> Ledger:
+        """Return an account's ledger, which is empty if none is stored."""
+        return LEDGERS.get(self.view, account.email) or Ledger(project=account.project, email=account.email)
+
+    def edit_ledger(self, tx: Transaction, account: AccountName, edit: Callable[[Ledger], Ledger | None]) -> None:
+        """Replace an account's ledger with the result of `edit`, or delete it if that is None."""
+        before = LEDGERS.get(tx, account.email)
+        LEDGERS.put(tx, account.email, before, edit(before or Ledger(project=account.project, email=account.email)))
+
+    async def store_ledger(self, account: AccountName, edit: Callable[[Ledger], Ledger | None]) -> None:
+        """Commit `edit_ledger`. The commit also proves that this node is still active."""
+        with self.view.transaction() as tx:
+            self.edit_ledger(tx, account, edit)
+        await tx.commit()

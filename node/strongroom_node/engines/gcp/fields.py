@@ -1,0 +1,110 @@
+"""The fields that rolesets, static accounts and impersonated accounts share."""
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp import bindings
+from strongroom_node.engines.gcp.engine import GCPSecretsEngine
+from strongroom_node.engines.gcp.records import ACCESS_TOKEN, ACCOUNT_KEY, ManagedAccount
+from strongroom_node.sdk.cloud import gcp_iam
+from strongroom_node.sdk.cloud.gcp import EMAIL
+from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Field, Map, StringList, Text
+from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+SCOPES_MAX: Final = 100
+_SCOPE: Final = re.compile(r"[!#-\[\]-~]{1,256}")  # RFC 6749, section 3.3
+
+EMAIL_FIELD: Final = Text("Email of an existing service account. It cannot be changed.", common=True)
+SCOPES_FIELD: Final = StringList("OAuth scopes of the access tokens.", max_items=SCOPES_MAX, common=True)
+MANAGED_FIELDS: Final[dict[str, Field]] = {
+    "secret_type": Text(
+        "What the account issues; access_token by default. It cannot be changed.",
+        choices=(ACCESS_TOKEN, ACCOUNT_KEY),
+        common=True,
+    ),
+    "bindings": Text(
+        'IAM roles in HCL or JSON: resource "NAME" { roles = [...] }.', max_length=bindings.CHARACTERS_MAX, common=True
+    ),
+    "token_scopes": SCOPES_FIELD,
+}
+MANAGED_RESPONSE: Final[dict[str, Field]] = {
+    "secret_type": MANAGED_FIELDS["secret_type"],
+    "bindings": Map("IAM roles by resource."),
+    "token_scopes": SCOPES_FIELD,
+    "service_account_email": Text("Email of the service account."),
+}
+
+
+def read_scopes(request: Request, before: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the request's scopes, or else the stored ones. Raises BadRequest if there are none."""
+    scopes = tuple(request.get("token_scopes", before))
+    if not scopes:
+        raise BadRequest("token_scopes must be provided for access tokens")
+    if not all(_SCOPE.fullmatch(scope) for scope in scopes):
+        raise BadRequest("token_scopes must be a comma-separated list of scopes, without spaces or quotes")
+    return scopes
+
+
+def read_email(request: Request, before: str) -> str:
+    """Return the email of an existing account, which a request sets only once. Raises BadRequest."""
+    email = str(request.get("service_account_email", "") or before)
+    if before and email.lower() != before.lower():
+        raise BadRequest("cannot update service_account_email")
+    if not EMAIL.fullmatch(email):
+        raise BadRequest("service_account_email is required, and must be a service account's email")
+    return before or email
+
+
+async def fetch_existing_account(engine: GCPSecretsEngine, email: str, project: str = "") -> ServiceAccount:
+    """Read the account of a static or impersonated account. Raises CloudError."""
+    return await gcp_iam.fetch_account(engine.gcp, engine.locate_account(email, project))
+
+
+async def apply_managed_fields(
+    engine: GCPSecretsEngine, request: Request, account: ManagedAccount
+) -> tuple[ManagedAccount, list[str]]:
+    """Apply `MANAGED_FIELDS` to a record, whose `secret_type` is empty if it is new. Also return warnings."""
+    secret_type = request.get("secret_type", "") or account.secret_type or ACCESS_TOKEN
+    if secret_type not in {ACCESS_TOKEN, ACCOUNT_KEY}:
+        raise BadRequest(f'invalid "secret_type" value: use {ACCESS_TOKEN} or {ACCOUNT_KEY}')
+    if account.secret_type not in {"", secret_type}:
+        raise BadRequest("cannot change secret_type after creation")
+    scopes = read_scopes(request, account.token_scopes) if secret_type == ACCESS_TOKEN else ()
+    account = replace(account, secret_type=secret_type, token_scopes=scopes)
+    if request.has("bindings"):
+        account = replace(
+            account, bindings=await engine.system.run_blocking(bindings.parse_bindings, request.get("bindings"))
+        )
+    is_ignored = request.get("token_scopes") and not scopes
+    return account, [f"ignoring token_scopes, only valid for the secret type {ACCESS_TOKEN}"] if is_ignored else []
+
+
+def describe_managed_account(account: ManagedAccount) -> dict[str, Any]:
+    """Return the fields of a read that rolesets and static accounts share."""
+    fields = {"secret_type": account.secret_type, "service_account_email": account.email}
+    optional = {"bindings": account.bindings, "token_scopes": account.token_scopes}
+    return fields | {name: value for name, value in optional.items() if value}
+
+
+def require_account(
+    records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request, secret_type: str = ""
+) -> ManagedAccount:
+    """Return the record that a request names. Raises BadRequest unless it exists and issues this type of secret."""
+    account, noun = records.find(engine, request), f'{records.folder.rstrip("/")} "{records.key(request)}"'
+    if account is None:
+        raise BadRequest(f"{noun} does not exist")
+    if secret_type not in {"", account.secret_type}:
+        raise BadRequest(f"{noun} has the secret type {account.secret_type}, but this path needs {secret_type}")
+    return account
+
+
+def build_response(warnings: Sequence[str]) -> Response | None:
+    """Return the response of a write, which is empty unless there are warnings."""
+    return Response(warnings=list(warnings)) if warnings else None

@@ -1,0 +1,100 @@
+"""Impersonated accounts: the mount's own credentials request their access tokens, so they need no key."""
+
+from datetime import datetime
+from typing import Any, Final
+
+import msgspec
+
+from strongroom_node.engines.gcp.engine import GCPSecretsEngine
+from strongroom_node.engines.gcp.fields import (
+    EMAIL_FIELD,
+    SCOPES_FIELD,
+    fetch_existing_account,
+    read_email,
+    read_scopes,
+)
+from strongroom_node.engines.gcp.records import IMPERSONATED_ACCOUNTS, Config, ImpersonatedAccount
+from strongroom_node.engines.gcp.tokens import build_token_response, declare_token_path
+from strongroom_node.sdk.cloud.gcp import convert_response
+from strongroom_node.sdk.cloud.gcp_iam import ANY_PROJECT, AccountName
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Text
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+CREDENTIALS_API: Final = "https://iamcredentials.googleapis.com/v1"
+TTL_SECONDS_DEFAULT: Final = 3600.0
+"""Also GCP's maximum, unless an organization policy extends it to `TTL_SECONDS_MAX`."""
+TTL_SECONDS_MAX: Final = 12 * 3600.0
+
+
+class _GeneratedToken(msgspec.Struct, rename="camel"):
+    access_token: str
+    expire_time: datetime
+
+
+async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
+    name = IMPERSONATED_ACCOUNTS.key(request)
+    async with engine.lock(IMPERSONATED_ACCOUNTS.folder + name):
+        before = IMPERSONATED_ACCOUNTS.get(engine.view, name) or ImpersonatedAccount(project="", email="")
+        email, scopes = read_email(request, before.email), read_scopes(request, before.token_scopes)
+        if (ttl := request.get("ttl", before.ttl)) > TTL_SECONDS_MAX:
+            raise BadRequest("ttl cannot exceed 12 hours, which is GCP's limit")
+        with engine.serve_request("make"):
+            existing = await fetch_existing_account(engine, email, before.project)
+        account = ImpersonatedAccount(project=existing.project_id, email=existing.email, token_scopes=scopes, ttl=ttl)
+        await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _before, _request: account)
+    return None
+
+
+def _describe_account(account: ImpersonatedAccount) -> dict[str, Any]:
+    names = {"service_account_email": account.email, "service_account_project": account.project}
+    return {**names, "token_scopes": account.token_scopes, "ttl": account.ttl}
+
+
+def compute_lifetime(account: ImpersonatedAccount, config: Config) -> float:
+    """Return a token's lifetime in seconds. The mount's `ttl` also serves keys, so it counts only up to an hour."""
+    requested = account.ttl or min(config.ttl or TTL_SECONDS_DEFAULT, TTL_SECONDS_DEFAULT)
+    return max(1.0, min(requested, config.max_ttl or TTL_SECONDS_DEFAULT))
+
+
+async def _issue_token(engine: GCPSecretsEngine, request: Request) -> Response | None:
+    account = IMPERSONATED_ACCOUNTS.find(engine, request)
+    if account is None:
+        raise BadRequest(f'impersonated-account "{IMPERSONATED_ACCOUNTS.key(request)}" does not exist')
+    seconds = compute_lifetime(account, engine.get_config())
+    url = AccountName(ANY_PROJECT, account.email, CREDENTIALS_API).build_url() + ":generateAccessToken"
+    body = {"scope": account.token_scopes, "lifetime": f"{seconds:.0f}s"}
+    with engine.serve_request("login"):
+        document = await engine.gcp.call(
+            "POST", url, operation=f"impersonate {account.email}", json=body, is_idempotent=True
+        )
+        token = convert_response(document, _GeneratedToken)
+    response = build_token_response(token.access_token, token.expire_time.timestamp(), engine.system.now())
+    if account.ttl > seconds:
+        response.warn(f"the account's ttl is capped at {seconds:.0f} s; raise max_ttl in config for longer tokens")
+    return response
+
+
+PATHS = (
+    *IMPERSONATED_ACCOUNTS.paths(
+        "impersonated-account/{name}",
+        fields={
+            "name": Text("Name of the impersonated account."),
+            "service_account_email": EMAIL_FIELD,
+            "token_scopes": SCOPES_FIELD,
+            "ttl": Duration("Lifetime of the tokens; by default the mount's ttl, up to an hour."),
+        },
+        describe=_describe_account,
+        answer={"service_account_project": Text("Project of the service account.")},
+        write=_write_account,
+        has_create=True,
+        help="Manage impersonated accounts, which issue access tokens without a key.",
+        list_help="List impersonated accounts.",
+    ),
+    Path(
+        "impersonated-accounts", fields=PAGE_FIELDS, list=IMPERSONATED_ACCOUNTS.list, help="List impersonated accounts."
+    ),
+    declare_token_path("impersonated-account/{name}/token", "impersonated-account", _issue_token),
+)

@@ -1,0 +1,206 @@
+"""Leased service account keys.
+
+GCP chooses a key's ID, and a key has no label, so the intent holds only the account and the time. A key whose response
+was lost is unusable, because its private part is lost too, but it counts against the account's limit. Cleanup deletes
+it from a roleset's account. On other accounts it cannot be proven ours, so the error at the limit only names it.
+"""
+
+import hashlib
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp.bindings import canonicalize_bindings
+from strongroom_node.engines.gcp.cleanup import POLL_INTERVAL_SECONDS, schedule_cleanup
+from strongroom_node.engines.gcp.engine import REJECTIONS, REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.fields import require_account
+from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, Ledger, ManagedAccount
+from strongroom_node.sdk.cloud import gcp_iam
+from strongroom_node.sdk.cloud.gcp_iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
+from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
+from strongroom_node.sdk.engine import SecretType
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_node.sdk.fields import Duration, Text
+from strongroom_node.sdk.intents import Creation
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, Secret
+
+_CHOICES: Final = {
+    "key_algorithm": (KEY_ALGORITHM, "KEY_ALG_RSA_1024", "KEY_ALG_UNSPECIFIED"),
+    "key_type": (KEY_TYPE, "TYPE_PKCS12_FILE", "TYPE_UNSPECIFIED"),
+}
+
+
+class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
+    """The internal data of a key's lease. `key_id` is empty in the intent."""
+
+    record: str
+    """The storage key of the roleset or static account."""
+    project: str
+    email: str
+    bindings_digest: str
+    requested_at: float
+    key_id: str = ""
+
+    @property
+    def account(self) -> AccountName:
+        """Return the name of the key's account."""
+        return AccountName(self.project, self.email)
+
+
+def add_key_attempt(ledger: Ledger, at: float) -> Ledger:
+    """Note the time of a request for a key whose response may be lost, if the account is one that we created."""
+    return replace(ledger, key_attempts=(*ledger.key_attempts, at)) if ledger.creation_tag else ledger
+
+
+async def create_key(
+    engine: GCPSecretsEngine, account: AccountName, algorithm: str = KEY_ALGORITHM, key_type: str = KEY_TYPE
+) -> KeyResource:
+    """Create a key. Raises BadRequest if the account has too many, which GCP's own error does not say."""
+    try:
+        return await gcp_iam.create_key(engine.gcp, account, algorithm, key_type)
+    except (CloudError, CloudThrottled) as error:
+        keys = []
+        if isinstance(error, CloudThrottled) or error.code == "FAILED_PRECONDITION":
+            with suppress(RequestError):
+                keys = await gcp_iam.list_keys(engine.gcp, account)
+        if len(keys) < KEYS_MAX:
+            raise
+    ledger = engine.get_ledger(account)
+    known = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
+    unknown = ", ".join(key.id for key in keys if key.id not in known)
+    advice = f"; no lease of this mount has the keys {unknown}" if unknown else ""
+    raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{advice}")
+
+
+def _list_leased_keys(engine: GCPSecretsEngine, ledger: Ledger) -> dict[str, str]:
+    return {key_id: lease_id for key_id, lease_id in ledger.leased_keys.items() if engine.system.has_lease(lease_id)}
+
+
+def _compute_digest(account: ManagedAccount) -> str:
+    return hashlib.sha256(msgspec.json.encode(canonicalize_bindings(account.bindings), order="sorted")).hexdigest()
+
+
+async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request) -> Response | None:
+    for field, choices in _CHOICES.items():
+        if (request.get(field) or choices[0]) not in choices:
+            raise BadRequest(f"{field} must be one of {', '.join(choices)}")
+    account = require_account(records, engine, request, ACCOUNT_KEY)
+    with engine.serve_request("make"):
+        async with engine.lock(account.email):  # cleanup must not see the key before its lease is stored
+            if require_account(records, engine, request, ACCOUNT_KEY) != account:
+                raise Unavailable("the account was changed concurrently; retry the request")
+            return await _create_leased_key(engine, request, records.folder + records.key(request), account)
+
+
+async def _create_leased_key(
+    engine: GCPSecretsEngine, request: Request, record: str, account: ManagedAccount
+) -> Response:
+    config = engine.get_config()
+    lease = KeyLease(
+        record=record,
+        project=account.project,
+        email=account.email,
+        bindings_digest=_compute_digest(account),
+        requested_at=engine.system.now(),
+    )
+    ttl = request.get("ttl", 0.0) or config.ttl
+    secret = Secret(KEY.name, ttl=ttl, max_ttl=config.max_ttl, internal=msgspec.to_builtins(lease))
+    intent = engine.system.intend(request, secret, due_seconds=REQUEST_SECONDS_MAX)
+    options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
+    async with Creation(intent, rejections=REJECTIONS) as creation:
+        send = partial(creation.send, partial(create_key, engine, account.name, *options))
+        key = await engine.retry_while_new(account, send, is_pending=gcp_iam.is_not_found)
+    lease = replace(lease, key_id=key.id)
+    secret.internal = msgspec.to_builtins(lease)
+
+    def add_lease(ledger: Ledger) -> Ledger:
+        return replace(ledger, leased_keys=_list_leased_keys(engine, ledger) | {key.id: intent.lease_id})
+
+    data = {
+        "private_key_data": key.private_key_data,
+        "key_algorithm": key.key_algorithm,
+        "key_type": key.private_key_type,
+    }
+    try:
+        return await intent.settle(data, lambda tx: engine.edit_ledger(tx, account.name, add_lease))
+    except RequestError:
+        with suppress(RequestError):
+            await _delete_leased_key(engine, lease)  # the intent does not have the key's ID
+        raise
+
+
+async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
+    """Delete a key. If its ID is unknown, or it may be too new for GCP to find, leave it to cleanup."""
+    settles_at = lease.requested_at + SETTLE_SECONDS
+
+    def edit(ledger: Ledger) -> Ledger:
+        if not lease.key_id:
+            return add_key_attempt(ledger, lease.requested_at)
+        return replace(ledger, key_ids=(*ledger.key_ids, lease.key_id), settles_at=max(ledger.settles_at, settles_at))
+
+    if lease.key_id:
+        with engine.system.connection().asking("remove"):
+            if await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id) or engine.system.now() >= settles_at:
+                return
+    with engine.view.transaction() as tx:
+        engine.edit_ledger(tx, lease.account, edit)
+        schedule_cleanup(engine, tx, lease.email, POLL_INTERVAL_SECONDS)
+    await tx.commit()
+
+
+async def _revoke_key(engine: GCPSecretsEngine, request: Request) -> Response | None:
+    await _delete_leased_key(engine, msgspec.convert(request.secret_data, KeyLease))
+    return None
+
+
+async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
+    lease, config = msgspec.convert(request.secret_data, KeyLease), engine.get_config()
+    account = engine.view.get_checked(lease.record, ROLESETS.decode)
+    if account is None or account.email != lease.email or _compute_digest(account) != lease.bindings_digest:
+        raise BadRequest(f"{lease.record} was deleted, rotated or given other bindings since the key was issued")
+    if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # GCP may not show a newer key
+        with engine.serve_request("renew"):
+            if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
+                raise BadRequest("the key no longer exists in GCP")
+    return Response(secret=Secret(KEY.name, ttl=config.ttl, max_ttl=config.max_ttl))
+
+
+KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key)
+
+
+def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
+    folder, handler = records.folder.rstrip("/"), partial(_issue_key, records)
+    return Path(
+        pattern,
+        fields={
+            "name": Text(f"Name of the {folder.replace('-', ' ')}.", of=folder),
+            "key_algorithm": Text(
+                "Algorithm of the key.", default=KEY_ALGORITHM, query=True, choices=_CHOICES["key_algorithm"]
+            ),
+            "key_type": Text("Format of the private key.", default=KEY_TYPE, query=True, choices=_CHOICES["key_type"]),
+            "ttl": Duration("TTL of the lease, instead of the mount's.", query=True),
+        },
+        read=handler,
+        update=handler,
+        where=Where.ACTIVE,
+        side_effects=True,
+        answer={
+            "private_key_data": Text("The key file, in base64.", secret=True),
+            "key_algorithm": Text("Algorithm of the key."),
+            "key_type": Text("Format of the key file."),
+        },
+        help="Create a service account key, which is deleted when its lease expires.",
+    )
+
+
+PATHS = (
+    _declare_key_path("roleset/{name}/key", ROLESETS),
+    _declare_key_path("key/{name}", ROLESETS),
+    _declare_key_path("static-account/{name}/key", STATIC_ACCOUNTS),
+)

@@ -1,0 +1,205 @@
+"""The steps that rolesets and static accounts share. Each writes the account's ledger before it changes GCP."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp import policies
+from strongroom_node.engines.gcp.bindings import canonicalize_bindings, merge_bindings
+from strongroom_node.engines.gcp.cleanup import schedule_cleanup, try_cleanup
+from strongroom_node.engines.gcp.engine import REJECTIONS, REQUEST_SECONDS_MAX, SETTLE_SECONDS, GCPSecretsEngine
+from strongroom_node.engines.gcp.fields import build_response, require_account
+from strongroom_node.engines.gcp.keys import add_key_attempt, create_key
+from strongroom_node.engines.gcp.records import ACCESS_TOKEN, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.resources import parse_resource
+from strongroom_node.sdk.cloud import gcp_iam
+from strongroom_node.sdk.cloud.gcp import IAM, build_api_url, convert_response
+from strongroom_node.sdk.cloud.gcp_iam import ServiceAccount
+from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
+from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_storage.crypto.entropy import random_base62
+
+TAG_CHARACTERS: Final = 24
+DISPLAY_NAME_CHARACTERS_MAX: Final = 100
+
+
+class AccountChange:
+    """A change of the record `name` in progress. `account` is the record that `commit` stores."""
+
+    def __init__(
+        self, engine: GCPSecretsEngine, records: Records[ManagedAccount], name: str, account: ManagedAccount
+    ) -> None:
+        self._engine, self._gcp, self._records, self._name = engine, engine.gcp, records, name
+        self._deadline = engine.gcp.rest.compute_deadline()
+        self.account = account
+        self.warnings: list[str] = []
+
+    async def begin(self) -> None:
+        """Register the record in the ledger, and schedule the cleanup for the case that the change never ends."""
+        engine, user = self._engine, self._records.folder + self._name
+        settles_at = engine.system.now() + SETTLE_SECONDS
+        with engine.view.transaction() as tx:
+            engine.edit_ledger(
+                tx,
+                self.account.name,
+                lambda ledger: replace(ledger, users=tuple(sorted({*ledger.users, user})), settles_at=settles_at),
+            )
+            schedule_cleanup(engine, tx, self.account.email, REQUEST_SECONDS_MAX)
+        await tx.commit()
+
+    async def create_account(self) -> None:
+        """Create the service account of a roleset."""
+        name, tag = self.account.name, random_base62(TAG_CHARACTERS)
+        texts = {
+            "displayName": f"Service account for Vault secrets backend role set {self._name}"[
+                :DISPLAY_NAME_CHARACTERS_MAX
+            ],
+            "description": f"Managed by Strongroom, which deletes it with its roleset. Tag: {tag}",
+        }
+        body = {"accountId": name.email.partition("@")[0], "serviceAccount": texts}
+        url = build_api_url(IAM, "projects", name.project, "serviceAccounts")
+        await self._engine.store_ledger(name, partial(replace, creation_tag=tag))
+        try:
+            response = await self._gcp.call("POST", url, operation="create a service account", json=body)
+        except REJECTIONS:
+            await self._engine.store_ledger(name, partial(replace, creation_tag=""))
+            raise
+        await self._engine.store_ledger(
+            name, partial(replace, unique_id=convert_response(response, ServiceAccount).unique_id)
+        )
+
+    async def adopt_account(self, existing: ServiceAccount) -> None:
+        """Record the ID of a static account. What the mount added to an earlier account of that name is gone."""
+
+        def edit(ledger: Ledger) -> Ledger:
+            if ledger.unique_id not in {"", existing.unique_id}:
+                ledger = replace(ledger, grants={}, creation_tag="")
+            return replace(ledger, unique_id=existing.unique_id)
+
+        await self._engine.store_ledger(self.account.name, edit)
+
+    async def grant_roles(self) -> None:
+        """Add the roles of the record's bindings that the account lacks."""
+        for resource, roles in canonicalize_bindings(self.account.bindings).items():
+            grant = partial(self._grant_missing_roles, resource, roles)
+            await self._gcp.rest.retry_until_consistent(
+                grant, is_pending=self._is_grant_pending, deadline=self._deadline
+            )
+
+    def _is_grant_pending(self, error: CloudError) -> bool:
+        """Return whether the policy has changed, or the resource's service does not know the account yet."""
+        return policies.is_conflict(error) or (error.status == 400 and self.account.email in error.reason)
+
+    async def _grant_missing_roles(self, name: str, roles: tuple[str, ...]) -> None:
+        engine, account, resource = self._engine, self.account.name, parse_resource(name)
+        member, policy = f"serviceAccount:{account.email}", await policies.fetch_policy(self._gcp, resource)
+        if not (missing := set(roles) - policy.list_roles({member})):
+            return
+        before = engine.get_ledger(account).grants
+        await engine.store_ledger(account, partial(replace, grants=merge_bindings([*before.items(), (name, missing)])))
+        try:
+            await policies.write_policy(self._gcp, resource, policy.add_roles(member, missing))
+        except REJECTIONS as error:
+            # If an administrator adds these roles now, they are not ours. But Cloud Storage takes a PUT, which the HTTP
+            # client repeats on a lost connection, so its conflict may be with our own write.
+            if not (
+                resource.type.service == "storage" and isinstance(error, CloudError) and policies.is_conflict(error)
+            ):
+                await engine.store_ledger(account, partial(replace, grants=before))
+            raise
+
+    async def create_token_key(self) -> None:
+        """Create the key that is exchanged for access tokens, if the record issues those."""
+        if self.account.secret_type != ACCESS_TOKEN:
+            return
+        key = await self._gcp.rest.retry_until_consistent(
+            self._attempt_key, is_pending=gcp_iam.is_not_found, deadline=self._deadline
+        )
+        token_key = gcp_iam.parse_created_key(key)
+        self.account = replace(self.account, token_key=token_key, changed_at=self._engine.system.now())
+
+    async def _attempt_key(self) -> gcp_iam.KeyResource:
+        engine, account, now = self._engine, self.account.name, self._engine.system.now()
+
+        def end_attempt(ledger: Ledger, *key_ids: str) -> Ledger:
+            attempts = list(ledger.key_attempts)
+            if now in attempts:
+                attempts.remove(now)
+            return replace(ledger, key_attempts=tuple(attempts), key_ids=(*ledger.key_ids, *key_ids))
+
+        await engine.store_ledger(account, partial(add_key_attempt, at=now))
+        try:
+            key = await create_key(engine, account)
+        except REJECTIONS:
+            await engine.store_ledger(account, end_attempt)
+            raise
+        await engine.store_ledger(account, lambda ledger: end_attempt(ledger, key.id))
+        return key
+
+    async def commit(self) -> None:
+        """Store the record, and schedule the cleanup of the account that it used before."""
+        with self._engine.view.transaction() as tx:
+            before = self._records.get(tx, self._name)
+            self._records.put(tx, self._name, before, self.account)
+            if before is not None:
+                schedule_cleanup(self._engine, tx, before.email, REQUEST_SECONDS_MAX)
+        await tx.commit()
+
+
+@asynccontextmanager
+async def change_account(
+    engine: GCPSecretsEngine, records: Records[ManagedAccount], name: str, account: ManagedAccount
+) -> AsyncIterator[AccountChange]:
+    """Run the steps of a change, then store the record and delete what it no longer needs.
+
+    After a rejected step, delete what the earlier ones created. The caller holds the record's lock.
+    """
+    change = AccountChange(engine, records, name, account)
+    async with engine.lock(account.email):
+        await change.begin()
+        try:
+            yield change
+        except (CloudError, BadRequest, SystemRejected):
+            await try_cleanup(engine, account.email)
+            raise
+        await change.commit()
+        change.warnings += await try_cleanup(engine, account.email)
+
+
+async def release_account(engine: GCPSecretsEngine, email: str) -> list[str]:
+    """Clean up an account that a record has stopped using, and return any warnings."""
+    async with engine.lock(email):
+        return await try_cleanup(engine, email)
+
+
+async def delete_record(
+    records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request
+) -> Response | None:
+    """Delete a roleset or a static account, and what the mount created for it."""
+    name = records.key(request)
+    async with engine.lock(records.folder + name):
+        with engine.view.transaction() as tx:
+            if (account := records.get(tx, name)) is not None:
+                records.put(tx, name, account, None)
+                schedule_cleanup(engine, tx, account.email, REQUEST_SECONDS_MAX)
+        await tx.commit()
+        return None if account is None else build_response(await release_account(engine, account.email))
+
+
+async def rotate_token_key(
+    records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request
+) -> Response | None:
+    """Replace the key that is exchanged for access tokens. Tokens that were issued remain valid."""
+    name = records.key(request)
+    async with engine.lock(records.folder + name):
+        account = require_account(records, engine, request, ACCESS_TOKEN)
+        with engine.serve_request("rotate"):
+            async with change_account(engine, records, name, account) as change:
+                await change.create_token_key()
+    return build_response(change.warnings)

@@ -1,0 +1,70 @@
+"""Static accounts: existing service accounts, to which the engine adds only keys and bindings."""
+
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.gcp.engine import GCPSecretsEngine
+from strongroom_node.engines.gcp.fields import (
+    EMAIL_FIELD,
+    MANAGED_FIELDS,
+    MANAGED_RESPONSE,
+    apply_managed_fields,
+    build_response,
+    describe_managed_account,
+    fetch_existing_account,
+    read_email,
+)
+from strongroom_node.engines.gcp.provisioning import change_account, delete_record, rotate_token_key
+from strongroom_node.engines.gcp.records import STATIC_ACCOUNTS, ManagedAccount
+from strongroom_node.sdk.fields import PAGE_FIELDS, Text
+from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+
+
+async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
+    name = STATIC_ACCOUNTS.key(request)
+    async with engine.lock(STATIC_ACCOUNTS.folder + name):
+        template = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
+        before = STATIC_ACCOUNTS.get(engine.view, name) or template
+        email = read_email(request, before.email)
+        account, warnings = await apply_managed_fields(engine, request, before)
+        with engine.serve_request("make"):
+            existing = await fetch_existing_account(engine, email, before.project)
+            account = replace(account, project=existing.project_id, email=existing.email)
+            async with change_account(engine, STATIC_ACCOUNTS, name, account) as change:
+                await change.adopt_account(existing)
+                await change.grant_roles()
+                if account.token_key is None:
+                    await change.create_token_key()
+    return build_response(warnings + change.warnings)
+
+
+def _describe_account(account: ManagedAccount) -> dict[str, Any]:
+    return describe_managed_account(account) | {"service_account_project": account.project}
+
+
+PATHS = (
+    *STATIC_ACCOUNTS.paths(
+        "static-account/{name}",
+        fields={"name": Text("Name of the static account."), "service_account_email": EMAIL_FIELD, **MANAGED_FIELDS},
+        describe=_describe_account,
+        answer={**MANAGED_RESPONSE, "service_account_project": Text("Project of the service account.")},
+        write=_write_account,
+        delete=partial(delete_record, STATIC_ACCOUNTS),
+        has_create=True,
+        setting=False,  # bindings are written as text and read as a map
+        help="Manage static accounts, which issue secrets of an existing service account.",
+        list_help="List static accounts.",
+    ),
+    Path("static-accounts", fields=PAGE_FIELDS, list=STATIC_ACCOUNTS.list, help="List static accounts."),
+    Path(
+        "static-account/{name}/rotate-key",
+        fields={"name": Text("Name of the static account.", of="static-account")},
+        update=partial(rotate_token_key, STATIC_ACCOUNTS),
+        where=Where.ACTIVE,
+        help="Replace the key with which access tokens are requested.",
+    ),
+)

@@ -1,0 +1,219 @@
+"""Rolesets, static accounts and impersonated accounts, with their tokens and keys."""
+
+import base64
+import copy
+import json
+
+import pytest
+from support.gcp import PROJECT
+from support.gcp.mounts import KEY_ADMIN, PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
+
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+
+pytestmark = pytest.mark.integration
+
+VIEWER = format_bindings({PROJECT_NAME: ["roles/viewer"]})
+TOKENS = {"token_scopes": SCOPE}
+KEYS = {"secret_type": "service_account_key"}
+
+
+async def write_roleset(node, gcp, name="web", **fields):
+    """Write a roleset, and return its account."""
+    assert await node.ask("update", f"gcp/roleset/{name}", **{"project": PROJECT, "bindings": VIEWER, **fields}) is None
+    return gcp.iam.accounts[(await node.ask("read", f"gcp/roleset/{name}")).data["service_account_email"]]
+
+
+async def explain_rejection(node, operation, path, **fields):
+    error = await node.refusal(operation, path, **fields)
+    assert isinstance(error, BadRequest), error
+    return error.messages[0]
+
+
+def read_key_id(response):
+    return json.loads(base64.b64decode(response.data["private_key_data"]))["private_key_id"]
+
+
+async def test_a_roleset_issues_tokens_of_an_account_with_its_roles(node, gcp):
+    account = await write_roleset(node, gcp, "A.very_long-roleset-name" * 4, **TOKENS)
+    assert account.email.startswith("vaulta-very-long-ro-")
+    account = await write_roleset(node, gcp, **TOKENS)
+    assert gcp.policies.list_roles(PROJECT_POLICY, account.member) == ["roles/viewer"]
+    for operation, path in (("read", "gcp/roleset/web/token"), ("update", "gcp/token/web")):
+        response = await node.ask(operation, path)
+        assert gcp.tokens[response.data["token"]] == (account, [SCOPE], response.data["expires_at_seconds"])
+        assert (response.data["token_ttl"], response.secret) == (3599, None)
+    (old_key,) = account.keys
+    await node.ask("update", "gcp/roleset/web/rotate-key")
+    assert len(account.keys.keys() - {old_key}) == len(account.keys) == 1
+    assert await node.ask("read", "gcp/roleset/web/token")
+    assert "needs service_account_key" in await explain_rejection(node, "read", "gcp/roleset/web/key")
+
+
+async def test_only_new_bindings_or_a_rotation_replace_the_account(node, gcp, root_account):
+    first = await write_roleset(node, gcp, **TOKENS)
+    respelled = format_bindings({f"projects/{PROJECT}": ["roles/viewer"]})
+    assert await write_roleset(node, gcp, bindings=respelled, token_scopes=f"{SCOPE}.read-only") is first
+    second = await write_roleset(node, gcp, bindings=format_bindings({"buckets/logs": ["roles/storage.admin"]}))
+    assert gcp.policies.bindings[PROJECT_POLICY] == []
+    assert gcp.policies.list_roles("storage/b/logs", second.member) == ["roles/storage.admin"]
+    await node.ask("update", "gcp/roleset/web/rotate")
+    assert len(gcp.iam.accounts.keys() - {first.email, second.email}) == len(gcp.iam.accounts) == 2
+    assert await node.ask("delete", "gcp/roleset/web") is None
+    assert (list(gcp.iam.accounts), gcp.policies.bindings["storage/b/logs"]) == ([root_account.email], [])
+
+
+async def test_invalid_input_is_rejected_without_a_call(node, gcp, app):
+    await write_roleset(node, gcp, "old", **KEYS)
+    gcp.requests.clear()
+    valid = {"project": PROJECT, "bindings": VIEWER, **TOKENS}
+    cases = [
+        ("roleset/a", valid | {"project": "123456"}, "project's ID"),
+        ("roleset/a", valid | {"bindings": ""}, "bindings are required"),
+        ("roleset/a", valid | {"token_scopes": ""}, "token_scopes must be provided"),
+        ("roleset/a", valid | {"token_scopes": "a b"}, "without spaces"),
+        ("roleset/a", valid | {"secret_type": "id_token"}, "secret_type"),
+        ("roleset/old", {"secret_type": "access_token"}, "cannot change secret_type"),
+        ("roleset/old", {"project": "other"}, "cannot change project"),
+        ("roleset/old/key", {"key_type": "PEM"}, "key_type must be one of"),
+        ("roleset/old/rotate-key", {}, "needs access_token"),
+        ("roleset/a/token", {}, 'roleset "a" does not exist'),
+        ("static-account/a", TOKENS, "service_account_email is required"),
+        ("impersonated-account/a", {"service_account_email": app.email, "ttl": "13h", **TOKENS}, "12 hours"),
+    ]
+    for path, fields, cause in cases:
+        assert cause in await explain_rejection(node, "update", f"gcp/{path}", **fields)
+    assert not gcp.requests
+
+
+async def test_a_rejected_binding_leaves_nothing_and_keeps_the_previous_account(node, gcp):
+    account = await write_roleset(node, gcp, **TOKENS)
+    before = copy.deepcopy(gcp.policies.bindings), dict(gcp.iam.accounts)
+    for resource, role, cause in (
+        ("buckets/none", "roles/a", "not found"),
+        ("buckets/logs", "roles/unknown", "not supported"),
+    ):
+        bindings = format_bindings({PROJECT_NAME: ["roles/editor"], resource: [role]})
+        assert cause in await explain_rejection(node, "update", "gcp/roleset/web", bindings=bindings)
+        assert (gcp.policies.bindings, gcp.iam.accounts) == before
+    assert gcp.tokens[(await node.ask("read", "gcp/token/web")).data["token"]][0] is account
+
+
+async def test_credentials_are_issued_while_gcp_lags_and_throttles(node, gcp, app):
+    gcp.lag_seconds, gcp.throttle_every = 60, 3
+    account = await write_roleset(node, gcp, **TOKENS)
+    assert gcp.tokens[(await node.ask("read", "gcp/token/web")).data["token"]][0] is account
+    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **TOKENS)
+    assert gcp.tokens[(await node.ask("read", "gcp/static-account/app/token")).data["token"]][0] is app
+    account = await write_roleset(node, gcp, "keys", bindings=format_bindings({PROJECT_NAME: []}), **KEYS)
+    response = await node.ask("read", "gcp/key/keys")
+    await node.ask("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
+    assert list(account.keys) == [read_key_id(response)], "GCP does not find the key yet"
+    await run_due_work(node, 120)
+    assert not account.keys
+
+
+async def test_an_outage_is_named_and_does_not_prevent_a_deletion(node, gcp, root_account):
+    await write_roleset(node, gcp, **TOKENS)
+    gcp.throttle_every = 1
+    error = await node.refusal("read", "gcp/token/web")
+    assert isinstance(error, SystemUnreachable)
+    assert "throttled" in str(error)
+    assert "retried in the background" in (await node.ask("delete", "gcp/roleset/web")).warnings[0]
+    await run_due_work(node, 180)
+    gcp.throttle_every = 0
+    await run_due_work(node, 180)
+    assert list(gcp.iam.accounts) == [root_account.email]
+
+
+async def test_a_key_lives_as_long_as_its_lease(node, gcp):
+    account = await write_roleset(node, gcp, **KEYS)
+    short, long = [await node.ask("update", "gcp/roleset/web/key", **fields) for fields in ({"ttl": "5m"}, {})]
+    assert (short.secret.ttl, long.secret.ttl, long.data["key_type"]) == (300, 3600, "TYPE_GOOGLE_CREDENTIALS_FILE")
+    await run_due_work(node, 360)
+    assert list(account.keys) == [read_key_id(long)]
+    renewal = {"lease_id": long.secret.lease_id}
+    assert (await node.ask("update", "sys/leases/renew", **renewal)).secret.ttl == 3600
+    account.keys.clear()
+    assert "no longer exists" in await explain_rejection(node, "update", "sys/leases/renew", **renewal)
+    await node.ask("update", "gcp/roleset/web/rotate")
+    assert "rotated" in await explain_rejection(node, "update", "sys/leases/renew", **renewal)
+    await node.ask("update", "sys/leases/revoke", sync=True, **renewal)
+
+
+async def test_the_key_limit_names_the_keys_without_a_lease(node, gcp, root_account, app):
+    root_account.permissions = KEY_ADMIN
+    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
+    foreign = [gcp.iam.add_key(app).id for _ in range(9)]
+    await node.ask("read", "gcp/static-account/app/key")
+    message = await explain_rejection(node, "read", "gcp/static-account/app/key")
+    assert "has 10 keys" in message
+    assert message.endswith(f"has the keys {', '.join(foreign)}")
+    await run_due_work(node, 3660)
+    assert list(app.keys) == foreign
+
+
+async def test_static_accounts_remove_only_the_roles_that_they_added_and_no_longer_need(node, gcp, app):
+    gcp.policies.bindings[PROJECT_POLICY] = [{"role": "roles/owner", "members": [app.member]}]
+    foreign_key = gcp.iam.add_key(app)
+
+    async def write(name, *roles):
+        fields = {"service_account_email": app.email, "bindings": format_bindings({PROJECT_NAME: roles}), **TOKENS}
+        await node.ask("update", f"gcp/static-account/{name}", **fields)
+        return gcp.policies.list_roles(PROJECT_POLICY, app.member)
+
+    assert await write("one", "roles/owner", "roles/a", "roles/b") == ["roles/a", "roles/b", "roles/owner"]
+    assert await write("two", "roles/b") == ["roles/a", "roles/b", "roles/owner"]
+    assert await write("one", "roles/c") == ["roles/b", "roles/c", "roles/owner"]
+    await node.ask("delete", "gcp/static-account/one")
+    assert await node.ask("read", "gcp/static-account/two/token")
+    await node.ask("delete", "gcp/static-account/two")
+    assert gcp.policies.list_roles(PROJECT_POLICY, app.member) == ["roles/owner"]
+    assert list(gcp.iam.accounts[app.email].keys) == [foreign_key.id]
+
+
+@pytest.mark.parametrize(("name", "policy"), [(PROJECT_NAME, PROJECT_POLICY), ("buckets/logs", "storage/b/logs")])
+async def test_other_members_and_conditions_survive_a_conflict(node, gcp, app, name, policy):
+    condition = {"title": "nights", "expression": "request.time.getHours() < 6"}
+    bindings = gcp.policies.bindings
+    bindings[policy] = [{"role": "roles/viewer", "members": [app.member, "user:a@shop.test"], "condition": condition}]
+    concurrent = [
+        {"role": "roles/viewer", "members": ["user:b@shop.test"]},
+        {"role": "roles/x", "members": ["allUsers"]},
+    ]
+    expected = copy.deepcopy(bindings[policy] + concurrent)
+    gcp.policies.before_write.append(lambda: bindings[policy].append(concurrent[0]))
+    fields = {"service_account_email": app.email, "bindings": format_bindings({name: ["roles/viewer"]}), **KEYS}
+    await node.ask("update", "gcp/static-account/app", **fields)
+    assert bindings[policy] == [expected[0], {"role": "roles/viewer", "members": ["user:b@shop.test", app.member]}]
+    gcp.policies.before_write.append(lambda: bindings[policy].append(concurrent[1]))
+    await node.ask("delete", "gcp/static-account/app")
+    assert bindings[policy] == expected
+
+
+async def test_the_other_entries_of_a_dataset_survive(node, gcp):
+    view = {"view": {"projectId": PROJECT, "datasetId": "reports", "tableId": "sales"}}
+    others = [{"role": "OWNER", "specialGroup": "projectOwners"}, view, {"role": "READER", "domain": "shop.test"}]
+    datasets, name = gcp.policies.datasets, f"bigquery/projects/{PROJECT}/datasets/sales"
+    datasets[name] = others[:2]
+    gcp.policies.before_write.append(lambda: datasets[name].append(others[2]))
+    bindings = format_bindings({f"projects/{PROJECT}/datasets/sales": ["roles/bigquery.dataViewer"]})
+    account = await write_roleset(node, gcp, bindings=bindings, **KEYS)
+    assert datasets[name] == [*others, {"role": "READER", "userByEmail": account.email}]
+    await node.ask("delete", "gcp/roleset/web")
+    assert datasets[name] == others
+
+
+async def test_an_impersonated_account_issues_tokens_without_a_key(node, gcp, root_account, app):
+    root_account.permissions = ["iam.serviceAccounts.get", "iam.serviceAccounts.getAccessToken"]
+    path = "gcp/impersonated-account/app"
+    await node.ask("update", "gcp/config", ttl="24h")
+    for ttl, lifetime, is_capped in ((0, 3600, False), (600, 600, False), (7200, 3600, True)):
+        await node.ask("update", path, service_account_email=app.email, ttl=ttl, **TOKENS)
+        response = await node.ask("read", f"{path}/token")
+        assert (response.data["token_ttl"], bool(response.warnings)) == (lifetime, is_capped)
+        assert gcp.tokens[response.data["token"]][:2] == (app, [SCOPE])
+    assert (await node.ask("read", path)).data["service_account_project"] == PROJECT
+    assert not app.keys
+    assert "cannot update" in await explain_rejection(node, "update", path, service_account_email=root_account.email)
+    missing = {"service_account_email": f"x{app.email}", **TOKENS}
+    assert "does not exist" in await explain_rejection(node, "update", f"{path}2", **missing)
