@@ -9,9 +9,9 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.formats.usage_reports import format_owner_name, format_time
 from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.usage_reports import format_owner_name, format_time
 
 _COUNTS: Final = {
     "Tokens": "tokens",

@@ -11,9 +11,7 @@ from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls, format_table
-from strongroom_node.cli.output import print_value
-from strongroom_node.cli.streams import read_file
-from strongroom_node.cli.usage_reports import (
+from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
     fetch_report,
     format_owner_name,
@@ -22,6 +20,8 @@ from strongroom_node.cli.usage_reports import (
     read_period,
     report_omitted,
 )
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.streams import read_file
 
 DENIED: Final = 3
 """The exit code for a denied request; 1 and 2 mean that the command itself failed."""

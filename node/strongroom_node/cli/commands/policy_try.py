@@ -10,9 +10,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls, format_table
-from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.usage_reports import (
+from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
     declare_since,
     fetch_report,
@@ -22,6 +20,8 @@ from strongroom_node.cli.usage_reports import (
     read_period,
     report_omitted,
 )
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.progress import ProgressLine
 
 BATCH_REQUESTS: Final = 500
 """Half of the server's limit, so that a batch with the longest paths still fits into a body."""

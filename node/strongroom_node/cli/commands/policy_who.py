@@ -7,8 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.output import print_value
-from strongroom_node.cli.usage_reports import (
+from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
     declare_since,
     fetch_report,
@@ -17,6 +16,7 @@ from strongroom_node.cli.usage_reports import (
     format_time,
     read_period,
 )
+from strongroom_node.cli.output import print_value
 
 
 def _find_holders(context: Context) -> int:

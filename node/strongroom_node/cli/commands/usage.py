@@ -7,9 +7,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.output import print_response_warnings, print_value
-from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.usage_reports import (
+from strongroom_node.cli.formats.usage_reports import (
     LIMIT,
     declare_since,
     fetch_report,
@@ -18,6 +16,8 @@ from strongroom_node.cli.usage_reports import (
     format_time,
     read_period,
 )
+from strongroom_node.cli.output import print_response_warnings, print_value
+from strongroom_node.cli.progress import ProgressLine
 
 PAGE_RESULTS: Final = 1000
 """The server's maximum per response."""
