@@ -8,15 +8,15 @@ from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
-from strongroom_client.auth.method import LoginMethod, send_login
-from strongroom_client.auth.requests import build_jwt_login
-from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid
-from strongroom_client.gcp_identity import (
+from strongroom_client.auth.gcp_identity import (
     REASON_CHARACTERS_MAX,
     REQUEST_TIMEOUT_SECONDS,
     fetch_identity,
     open_transport,
 )
+from strongroom_client.auth.method import LoginMethod, send_login
+from strongroom_client.auth.requests import build_jwt_login
+from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid
 from strongroom_client.response import ResponseEnvelope
 
 if TYPE_CHECKING:

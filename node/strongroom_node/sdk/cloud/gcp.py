@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 
+from strongroom_client.auth.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnreachable, fetch_identity
 from strongroom_client.errors import CredentialsUnavailable
-from strongroom_client.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnreachable, fetch_identity
 from strongroom_node.sdk.cloud.rest import CloudError, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
