@@ -220,6 +220,10 @@ import-full: $(READY) ## Import 500 secrets from OpenBao, with three interruptio
 client-cluster: $(READY) ## Test the Python client on three nodes with TLS: failover, and a thousand watchers
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/client/test_cluster.py
 
+.PHONY: azure-cluster
+azure-cluster: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/azure/test_cluster.py
+
 .PHONY: deploy-check
 deploy-check: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks
 	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
