@@ -81,12 +81,12 @@ class MountManager:
     async def _tear_down(self, mount: Mount) -> None:
         """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
         try:
-            route = self._parts.router.get_route(mount)
-        except RequestError:
+            tear_down = self._parts.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down
+        except BadRequest:
             return  # its plugin is not installed
-        if route.type.tear_down is not None:
+        if tear_down is not None:
             try:
-                await route.type.tear_down(route.engine)
+                await tear_down(self._parts.router.get_route(mount).engine)
             except RequestError as error:
                 _log.error("external objects of a disabled mount remain", path=mount.path, error=str(error))
 
