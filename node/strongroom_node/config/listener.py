@@ -54,6 +54,7 @@ class ListenerConfig:
     purpose: str = setting(values.read_string, "")
     role: str = setting(values.read_string, "default")
     chroot_namespace: str = setting(values.read_string, "")
+    """Put before each request's namespace, so that clients reach only this namespace and its descendants."""
     require_request_header: bool = setting(values.read_boolean, default=False)
 
     max_request_size: int = setting(values.read_size, REQUEST_BYTES_MAX)

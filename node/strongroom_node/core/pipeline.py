@@ -145,7 +145,7 @@ class Pipeline:
         return route
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject a request that the namespace does not serve, whoever sends it. The root namespace serves all."""
+        """Reject a request that the namespace serves to no caller. The root namespace serves all."""
 
     # --- token ---------------------------------------------------------------------------------------
 

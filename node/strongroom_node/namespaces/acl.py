@@ -15,6 +15,9 @@ from strongroom_node.sdk.spelling import Spelling
 SELF_PATHS: Final = frozenset({"sys/capabilities-self", "sys/internal/ui/resultant-acl"})
 """Paths that describe only the caller. The rules of its home, such as `default`, allow them in every descendant."""
 
+COMBINED_MAX: Final = 16
+"""Cached combinations of the layers' decisions, which are themselves cached for each rule and operation."""
+
 _NO_RULES: Final = RuleTable(())
 _NO_FIELDS: Final[dict[str, Field]] = {}
 
@@ -33,12 +36,13 @@ class NestedACL(ACL):
     Each namespace's policies are evaluated separately. One of them must allow a request, and a `deny` in any wins.
     """
 
-    __slots__ = ("layers",)
+    __slots__ = ("_combined", "layers")
 
     def __init__(self, layers: tuple[ACLLayer, ...]) -> None:
         """Combine the layers, which start with the caller's home."""
         super().__init__(_NO_RULES)
         self.layers = layers
+        self._combined: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
     def with_spelling(self, spelling: Spelling) -> ACL:
         """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
@@ -63,14 +67,25 @@ class NestedACL(ACL):
         fields: Mapping[str, Field] = _NO_FIELDS,
     ) -> Decision:
         """Authorize one request, like `ACL.check`."""
-        bits, granting = 0, []
-        for layer in self.layers:
-            decision = layer.acl.check(operation, self._qualify(layer, path), data, wrap_ttl, has_wrap, fields)
-            if decision.capability_bits & capability.DENY:
-                return Decision(allowed=False, capability_bits=capability.DENY)
+        decisions = [
+            layer.acl.check(operation, self._qualify(layer, path), data, wrap_ttl, has_wrap, fields)
+            for layer in self.layers
+        ]
+        key = tuple(map(id, decisions))
+        cached = self._combined.get(key)
+        if cached is None:
+            if len(self._combined) >= COMBINED_MAX:
+                self._combined.clear()
+            cached = self._combined[key] = self._combine(decisions), decisions  # keeps their IDs in use
+        return cached[0]
+
+    def _combine(self, decisions: list[Decision]) -> Decision:
+        bits = 0
+        for decision in decisions:
             bits |= decision.capability_bits
-            if decision.allowed:
-                granting.append((layer.namespace, decision))
+        if bits & capability.DENY:
+            return Decision(allowed=False, capability_bits=capability.DENY)
+        granting = [(layer.namespace, each) for layer, each in zip(self.layers, decisions, strict=True) if each.allowed]
         return Decision(
             allowed=bool(granting),
             sudo=any(decision.sudo for _, decision in granting),

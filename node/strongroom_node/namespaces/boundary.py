@@ -45,7 +45,7 @@ _REROUTED: Final = _CALLER_PATHS.union(_NAMING_FIELDS)
 
 
 class Boundary:
-    """Implements `core.pipeline.NamespaceBoundary`, and tells the gateway which node should handle a request."""
+    """Implements `core.pipeline.NamespaceBoundary`, and selects the node that should handle a request."""
 
     def __init__(self, tree: "NamespaceTree") -> None:
         self._tree = tree
@@ -103,7 +103,7 @@ class Boundary:
             return home
         if not isinstance(name, str) or not name:
             return addressed
-        # Without a suffix, the name is root's or is unknown. A tenant is told the same in both cases.
+        # Without a suffix, the name is root's or is unknown. A tenant gets the same response in both cases.
         target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
         chroot = request.headers.get(CHROOT_HEADER)
         if target is None or (chroot and not target.namespace.path.startswith(chroot + "/")):

@@ -9,6 +9,7 @@ from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
+from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
@@ -21,10 +22,17 @@ class TenantACLResolver(ACLResolver):
     """Resolves callers outside the root namespace. A guest's token, entity and policies are read in its home."""
 
     def __init__(
-        self, links: "NamespaceLinks", policies: PolicyStore, identity: IdentityStore, tokens: TokenStore
+        self,
+        links: "NamespaceLinks",
+        policies: PolicyStore,
+        identity: IdentityStore,
+        tokens: TokenStore,
+        budget: CacheBudget,
     ) -> None:
         super().__init__(policies, identity, tokens)
         self._links = links
+        self._budget = budget
+        self._nested: dict[tuple[tuple[str, ACL], ...], NestedACL] = {}
         self.lookup_token = partial(_lookup_token, links, tokens, links.namespace.suffix)
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
@@ -63,13 +71,17 @@ class TenantACLResolver(ACLResolver):
         acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, at_once=at_once)
         if acl.is_root:
             return acl
-        layers = [self._build_layer(home, acl)]
-        for namespace, policies, entity in self.list_memberships(entry):
+        rules = {home.path: acl}
+        for namespace, policies, entity in self.list_memberships(entry) if entry.entity_id else ():
             if entity.policies:
-                layers.append(
-                    self._build_layer(namespace, policies.get_acl(entity.policies, entity.context, inline=at_once))
-                )
-        return NestedACL(tuple(layers))
+                rules[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=at_once)
+        key = tuple(rules.items())  # an ACL is the same object while its policies are unchanged
+        nested = self._nested.get(key)
+        if nested is None:
+            chain = (*self._links.ancestors.values(), self._links.namespace)
+            nested = NestedACL(tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules))
+            self._budget.put(self._nested, key, nested)
+        return nested
 
     async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""

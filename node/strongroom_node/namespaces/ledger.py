@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from strongroom_cluster.fsm import list_generation_classes
-from strongroom_node.core.periodic import PERIOD_SECONDS
+from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
 from strongroom_node.expiration.index import build_due_key, parse_due_key
 from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
 from strongroom_node.namespaces.usage import NO_USAGE, Usage, find_exceeded_limit, summarize_write
@@ -29,6 +29,8 @@ CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request"
 
 _HAS_GROWN: Final = Request(Operation.DELETE, "")
 """Replaces a request once it has added bytes, so that the byte limit never stops a request half-way."""
+
+_ENGINE_DATA: Final = "logical/"
 
 _FREEING_PATTERNS: Final = ("revoke", "delete/", "destroy/")
 """Paths that withdraw a secret, and may add a few bytes to record that."""
@@ -104,8 +106,9 @@ class Ledger:
         entry = entries.get_checked(record.id, decode_entry)
         if entry is None or record.tainted:  # built-in mounts are not counted; `close` subtracts the others
             change = replace(change, mounts=0)
-        if not record.tainted:
-            for name in list_generation_classes(key.encode() for key, _, _ in changes):
+        core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA)]
+        if core_keys and not record.tainted:
+            for name in list_generation_classes(core_keys):
                 self._store.create_tenant_scope(record.id).mark_changed(tx, name.decode())
         if entry is None:
             self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(change))
@@ -116,7 +119,8 @@ class Ledger:
             if record.limits is not None:
                 _enforce_limits(record, updated.usage, change)
             self._put_entry(entries, record.id, entry, updated)
-        self._add_to_ancestors(entries, record, change)
+        if record.ancestors:
+            self._add_to_ancestors(entries, record, change)
         if change.size > 0 and CURRENT_REQUEST.get() is not None:
             CURRENT_REQUEST.set(_HAS_GROWN)
 

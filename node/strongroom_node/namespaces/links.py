@@ -36,7 +36,7 @@ class NamespaceLinks:
 
     def open_ancestor(self, ancestor: Namespace) -> Components:
         """Return the components of one of `ancestors`."""
-        return self._tree.open(ancestor.id).parts
+        return (self._tree.open(ancestor.id) if ancestor.path else self._tree.root).parts
 
     def list_ancestor_views(self, prefix: str) -> tuple[StorageView, ...]:
         """Return the view of a prefix in each ancestor, starting with root."""
@@ -53,7 +53,7 @@ class NamespaceLinks:
         """Create the namespace's resolver of callers."""
         if self.namespace.is_root:
             return ACLResolver(policies, identity, tokens)
-        return TenantACLResolver(self, policies, identity, tokens)
+        return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.compiled)
 
     def find_wrapper(self, token: str) -> ResponseWrapper | None:
         """Return the wrapper of a token's namespace, or None if that is this one. Raises NamespaceLocked."""

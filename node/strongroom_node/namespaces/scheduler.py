@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.core.periodic import PERIOD_SECONDS
+from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
 from strongroom_node.namespaces.deletion import advance_deletion

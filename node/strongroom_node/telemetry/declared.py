@@ -103,8 +103,8 @@ DECLARED: Final = (
     MetricDeclaration(
         "core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")
     ),
-    MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.open_namespaces", "gauge", "Namespaces other than root that the core process has open"),
+    MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
     MetricDeclaration(

@@ -4,9 +4,9 @@ import asyncio
 
 from support.mounted import a_mount
 
-from strongroom_node.core import periodic as periodic_module
+from strongroom_node.core.mounts import periodic as periodic_module
+from strongroom_node.core.mounts.periodic import PeriodicRunner
 from strongroom_node.core.mounts.router import Route
-from strongroom_node.core.periodic import PeriodicRunner
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.path import Path, PathTable
