@@ -49,6 +49,8 @@ class Accounts:
 
     existing: set[str] = field(default_factory=set)
     is_down: bool = False
+    torn_down: set[str] = field(default_factory=set)
+    """The full paths of the mounts whose objects without a lease were deleted."""
 
     def install(self, node) -> "Accounts":
         kind = EngineType(
@@ -57,6 +59,7 @@ class Accounts:
             make=Engine,
             paths=(Path("creds", read=self._create, where=Where.ACTIVE),),
             secrets=(SecretType("account", revoke=self._revoke, renew=self._renew),),
+            tear_down=self._tear_down,
         )
         node.core.namespaces.register(lambda _runtime: kind)
         return self
@@ -69,6 +72,9 @@ class Accounts:
         await intent.check()
         self.existing.add(intent.lease_id)
         return await intent.settle({})
+
+    async def _tear_down(self, engine):
+        self.torn_down.add(engine.system.namespace.path + engine.mount.path)
 
     async def _renew(self, _engine, _request):
         return Response(secret=Secret("account", ttl=600, renewable=True))

@@ -1,4 +1,4 @@
-"""Deletes a tainted namespace: its leases, then its data, and its name last, so that a failover can resume it."""
+"""Deletes a tainted namespace: its leases and external objects, then its data, and its name last, so that it can resume."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -15,7 +15,7 @@ from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
-    from strongroom_node.namespaces.tree import NamespaceTree
+    from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
 BATCH_KEYS: Final = 256
 """Keys that one transaction deletes, which takes about 3 ms."""
@@ -23,8 +23,9 @@ BATCH_KEYS: Final = 256
 _log = structlog.get_logger("core")
 
 
-async def advance_deletion(tree: "NamespaceTree", parts: Components, record: NamespaceRecord) -> bool:
+async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", record: NamespaceRecord) -> bool:
     """Continue a deletion. Return whether it is complete, or must wait for leases that could not be revoked yet."""
+    parts = runtime.parts
     leases = parts.scope.view("lease/id/")
     if leases.walk(limit=1):
         try:
@@ -40,6 +41,8 @@ async def advance_deletion(tree: "NamespaceTree", parts: Components, record: Nam
     if has_leases:
         _log.warning("leases abandoned", namespace=record.path, number=tree.ledger.get(record.id).usage.leases)
     for mount in parts.mounts.all().values():
+        with suppress(*DECODE_ERRORS if record.is_forced else ()):
+            await runtime.moves.tear_down(mount)
         parts.lockout.delete_for_mount(mount.accessor)
     await _purge(tree, parts, record)
     tree.evict(record.id)

@@ -150,7 +150,7 @@ class NamespaceScheduler:
             worker.on_became_active(self._active_since)
             if not record.tainted:
                 await worker.run_until_idle()
-            elif await advance_deletion(self._tree, runtime.parts, record):
+            elif await advance_deletion(self._tree, runtime, record):
                 return math.inf
         with self._store.transaction() as tx:
             current, now = self._store.get(record.id, tx), self._now()

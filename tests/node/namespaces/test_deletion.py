@@ -32,6 +32,7 @@ async def test_a_deletion_leaves_nothing_and_frees_the_name(node):
     assert (await node.ask("delete", "a/sys/namespaces/c")).data == {"status": "in-progress"}
     await run_due_work(node)
     assert not node.accounts.existing
+    assert node.accounts.torn_down == {"a/c/accounts/"}
     assert list_traces(node) == []
     usage = (await node.ask("read", "a/sys/usage/namespace")).data
     assert (usage["namespaces"], usage["mounts"], usage["leases"]) == (0, 2, 1)

@@ -43,7 +43,7 @@ class MountManager:
         parts = self._parts
         tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
-        await self._tear_down(mount)
+        await self.tear_down(mount)
         if mount.is_auth:
             await parts.identity.delete_mount_aliases(mount.accessor)
             parts.lockout.delete_for_mount(mount.accessor)
@@ -78,7 +78,7 @@ class MountManager:
         self._record_status(migration, {**info, "status": "success"})
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration)
 
-    async def _tear_down(self, mount: Mount) -> None:
+    async def tear_down(self, mount: Mount) -> None:
         """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
         try:
             tear_down = self._parts.plugins.find_type(mount.type, is_auth=mount.is_auth).tear_down
