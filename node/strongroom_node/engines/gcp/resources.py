@@ -28,7 +28,7 @@ _STORAGE_COLLECTIONS: Final = {"buckets": "b", "objects": "o"}
 
 
 class ResourceType(NamedTuple):
-    """One line of `resource_types.txt`. In `pattern`, `*` stands for an ID."""
+    """One line of `resource_types.txt`. In `pattern`, `*` matches an ID."""
 
     service: str
     pattern: str
@@ -74,12 +74,13 @@ def list_resource_types() -> tuple[ResourceType, ...]:
 
 
 @cache
-def _index_types() -> dict[int, list[tuple[list[str], ResourceType]]]:
-    """Index the types' patterns by their length. Compute Engine's `global` is optional, as in Vault."""
+def _index_types() -> dict[tuple[int, str], list[tuple[list[str], ResourceType]]]:
+    """Index the types' patterns by length and penultimate part. Compute Engine's `global` is optional, as in Vault."""
     index = defaultdict(list)
     for kind in list_resource_types():
         for pattern in dict.fromkeys((kind.pattern, kind.pattern.replace("/global/", "/"))):
-            index[pattern.count("/") + 1].append((pattern.split("/"), kind))
+            parts = pattern.split("/")
+            index[len(parts), parts[-2]].append((parts, kind))
     return dict(index)
 
 
@@ -98,7 +99,8 @@ def _split_name(name: str) -> tuple[str, list[str]]:
 
 
 def _match_types(service: str, segments: list[str]) -> Iterator[Resource]:
-    for parts, kind in _index_types().get(len(segments), ()):
+    keys = dict.fromkeys((len(segments), part) for part in (*segments[-2:-1], "*"))
+    for parts, kind in (entry for key in keys for entry in _index_types().get(key, ())):
         pairs = list(zip(parts, segments, strict=True))
         if service in {"", kind.service} and all(part in {"*", segment} for part, segment in pairs):
             ids = iter([segment for part, segment in pairs if part == "*"])

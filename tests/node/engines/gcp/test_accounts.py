@@ -1,5 +1,6 @@
 """Rolesets, static accounts and impersonated accounts, with their tokens and keys."""
 
+import asyncio
 import base64
 import copy
 import json
@@ -8,6 +9,7 @@ import pytest
 from support.gcp import PROJECT
 from support.gcp.mounts import KEY_ADMIN, PROJECT_NAME, PROJECT_POLICY, SCOPE, format_bindings, run_due_work
 
+from strongroom_node.engines.gcp import keys
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 
 pytestmark = pytest.mark.integration
@@ -217,3 +219,27 @@ async def test_an_impersonated_account_issues_tokens_without_a_key(node, gcp, ro
     assert "cannot update" in await explain_rejection(node, "update", path, service_account_email=root_account.email)
     missing = {"service_account_email": f"x{app.email}", **TOKENS}
     assert "does not exist" in await explain_rejection(node, "update", f"{path}2", **missing)
+
+
+async def test_concurrent_changes_of_one_policy_lose_no_member(node, gcp):
+    accounts = await asyncio.gather(*(write_roleset(node, gcp, name, **KEYS) for name in "aabcd"))
+    assert len(set(accounts)) == 4
+    (binding,) = gcp.policies.bindings[PROJECT_POLICY]
+    assert sorted(binding["members"]) == sorted(account.member for account in set(accounts))
+    await asyncio.gather(*(node.ask("delete", f"gcp/roleset/{name}") for name in "abcd"))
+    assert gcp.policies.bindings[PROJECT_POLICY] == []
+
+
+async def test_a_key_is_deleted_at_once_if_its_lease_cannot_be_stored(node, gcp, app, monkeypatch):
+    await node.ask("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
+    token, create_key = await node.token("root"), keys.create_key
+
+    async def create_key_and_revoke_token(*arguments):
+        key = await create_key(*arguments)
+        await node.ask("update", "auth/token/revoke", token=token)
+        return key
+
+    monkeypatch.setattr(keys, "create_key", create_key_and_revoke_token)
+    await node.refusal("read", "gcp/static-account/app/key", token)
+    assert gcp.find_requests("DELETE iam.*/keys/")
+    assert not app.keys

@@ -1,6 +1,7 @@
 """Key files, access tokens and errors of GCP, and the checks of the fake itself."""
 
 import json
+import subprocess
 import sys
 import time
 
@@ -143,3 +144,14 @@ def test_the_fake_rejects_what_the_discovery_documents_do_not_allow(target, body
     headers = {"content-type": "application/json"}
     with pytest.raises(AssertionError, match=violation):
         match_call(CloudRequest("POST", "iam.googleapis.com", target, headers, json.dumps(body).encode()))
+
+
+def test_startup_imports_no_gcp_module_and_the_plugins_need_no_extra():
+    program = """
+import sys, strongroom_node.server.node
+assert not [name for name in sys.modules if "gcp" in name], "the server imports them"
+import strongroom_node.auth.gcp, strongroom_node.engines.gcp, strongroom_node.seals.gcpckms
+import strongroom_node.cli.commands.login_methods
+assert not {"google.auth", "requests"} & sys.modules.keys(), "an extra is imported"
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
