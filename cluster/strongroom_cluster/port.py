@@ -21,7 +21,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 
 if TYPE_CHECKING:
-    from strongroom_cluster.peer_connections import PeerConnections
+    from strongroom_cluster.network.peer_connections import PeerConnections
 
 
 class LeadershipState(StrEnum):

@@ -17,7 +17,7 @@ from support.thief import Thief
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.join import JoinCandidate, JoinFailed, derive_join_key, solve_challenge
+from strongroom_cluster.network.join import JoinCandidate, JoinFailed, derive_join_key, solve_challenge
 from strongroom_cluster.raft.restore.installation import RaftFileJournal
 from strongroom_cluster.record import KIND_COMMAND
 from strongroom_cluster.recovery import StoreDirectory

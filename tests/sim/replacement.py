@@ -3,8 +3,8 @@
 from typing import TYPE_CHECKING
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.join import JoinRejected, require_replaceable
 from strongroom_cluster.membership import MembershipChangeRejected
+from strongroom_cluster.network.join import JoinRejected, require_replaceable
 from strongroom_cluster.raft.core import RaftCore
 
 if TYPE_CHECKING:

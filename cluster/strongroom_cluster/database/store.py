@@ -17,7 +17,7 @@ from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.peer_connections import PeerConnections
+from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.store import StoreFiles

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.tcp_ports import parse_port
+from strongroom_cluster.network.tcp_ports import parse_port
 
 DEFAULT_PORT: Final = 3306
 

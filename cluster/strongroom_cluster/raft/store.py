@@ -24,7 +24,7 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
-from strongroom_cluster.peer_connections import PeerConnections
+from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE, FileBallot

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_cluster.tcp_ports import parse_port
+from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.config.address_templates import Interfaces, list_local_addresses, render_address
 from strongroom_node.gotemplate import TemplateError
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
-from strongroom_cluster.peer_connections import PeerConnections
+from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.ha.roster import NodeRecord
 

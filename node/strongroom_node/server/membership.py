@@ -5,7 +5,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.join import JoinRejected, validate_address, validate_node_id
+from strongroom_cluster.network.join import JoinRejected, validate_address, validate_node_id
 from strongroom_cluster.raft.disk.ballot import BALLOT_FILE
 from strongroom_cluster.raft.restore.quorum_recovery import find_peers_file
 from strongroom_cluster.raft.store import RaftSettings

@@ -3,7 +3,7 @@
 Without them, `operator init` would create the keys and only then find that the node cannot serve.
 """
 
-from strongroom_cluster.listener import bind_cluster_port
+from strongroom_cluster.network.listener import bind_cluster_port
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig

@@ -13,7 +13,7 @@ import structlog
 from strongroom_cluster.database.port import DatabaseDialect
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.join import validate_address, validate_node_id
+from strongroom_cluster.network.join import validate_address, validate_node_id
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.local_copy import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid

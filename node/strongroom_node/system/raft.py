@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from strongroom_cluster.formats import OLDEST_FORMAT
-from strongroom_cluster.join import JoinCandidate
+from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.sdk.durations import format_duration
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath

@@ -9,7 +9,6 @@ import pytest
 from structlog.testing import capture_logs
 from support.loopback import LoopbackServer
 
-from strongroom_cluster import listener
 from strongroom_cluster.forwarding import frames, link, receiver, sender
 from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode
 from strongroom_cluster.forwarding.link import PROTOCOLS
@@ -21,7 +20,8 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.listener import ClusterListener
+from strongroom_cluster.network import listener
+from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
 from strongroom_cluster.tls.rejections import RejectionLog
 

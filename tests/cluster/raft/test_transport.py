@@ -14,9 +14,9 @@ import msgpack
 import pytest
 from structlog.testing import capture_logs
 
-from strongroom_cluster import listener
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
-from strongroom_cluster.listener import ClusterListener
+from strongroom_cluster.network import listener
+from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft import transport
 from strongroom_cluster.raft.timeouts import RaftTimings

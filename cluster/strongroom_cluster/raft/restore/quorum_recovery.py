@@ -19,7 +19,6 @@ from zlib import crc32
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.join import JoinRejected, validate_address
 from strongroom_cluster.membership import (
     MEMBERS_MAX,
     Members,
@@ -27,6 +26,7 @@ from strongroom_cluster.membership import (
     decode_members,
     encode_members,
 )
+from strongroom_cluster.network.join import JoinRejected, validate_address
 from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import replace_file, sync_directory

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Final
 
-from strongroom_cluster.tcp_ports import parse_port
+from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_prefix, parse_seconds
 from strongroom_node.audit.sink import Sink, SinkFailed

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from strongroom_cluster.join import derive_join_key
+from strongroom_cluster.network.join import derive_join_key
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier, is_verifier_current
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.shamir import ShamirSeal

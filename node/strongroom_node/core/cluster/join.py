@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.join import JoinCandidate
+from strongroom_cluster.network.join import JoinCandidate
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body

@@ -8,8 +8,14 @@ from typing import Any, Final, Protocol
 import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.join import JoinCandidate, JoinChallenger, JoinRejected, derive_join_key, require_admissible
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.join import (
+    JoinCandidate,
+    JoinChallenger,
+    JoinRejected,
+    derive_join_key,
+    require_admissible,
+)
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.log_limiter import LogLimiter

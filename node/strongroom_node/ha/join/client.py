@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
-from strongroom_cluster.join import JoinCandidate, JoinFailed, JoinGrant, open_grant, solve_challenge
+from strongroom_cluster.network.join import JoinCandidate, JoinFailed, JoinGrant, open_grant, solve_challenge
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import RequestError

@@ -7,7 +7,7 @@ import pytest
 import trustme
 from support.server import free_port
 
-from strongroom_cluster.join import JoinCandidate
+from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
 

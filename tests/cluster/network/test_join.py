@@ -7,9 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_cluster import join as joining
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.join import (
+from strongroom_cluster.membership import Members
+from strongroom_cluster.network import join as joining
+from strongroom_cluster.network.join import (
     CHALLENGE_TTL_SECONDS,
     JoinCandidate,
     JoinChallenger,
@@ -22,7 +23,6 @@ from strongroom_cluster.join import (
     validate_address,
     validate_node_id,
 )
-from strongroom_cluster.membership import Members
 from strongroom_cluster.tls.certificates import create_tls_context, generate_ca, issue_node_certificate
 from strongroom_storage.crypto.secret import SecretBytes
 

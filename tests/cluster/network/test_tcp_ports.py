@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_cluster.tcp_ports import parse_port
+from strongroom_cluster.network.tcp_ports import parse_port
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.listener import ClusterListener, LinkFactory
+from strongroom_cluster.network.listener import ClusterListener, LinkFactory
 from strongroom_cluster.raft.transport import PROTOCOLS as CONSENSUS
 from strongroom_cluster.raft.transport import MTLSTransport, TransportReceiver
 from strongroom_cluster.tls.certificates import NodeCredentials
