@@ -25,4 +25,6 @@ def format_explain_hint(program: str, cause: BaseException | None) -> str:
         operation, path = denial.groups("")
         if not path or not path.isprintable():
             return ""
-    return f"\nTo see why: {program} policy explain {operation} {shlex.quote(path)}"
+    namespace = getattr(cause, "namespace", "").strip("/")
+    option = f"-namespace={shlex.quote(namespace)} " if namespace else ""
+    return f"\nTo see why: {program} policy explain {option}{operation} {shlex.quote(path)}"

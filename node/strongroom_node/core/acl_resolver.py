@@ -1,12 +1,24 @@
 """Resolves the token, the entity and the ACL of a caller."""
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
+from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
+
+
+class PolicySource(NamedTuple):
+    """The names of a caller's policies in one namespace, and the values for their templates."""
+
+    namespace: Namespace
+    store: PolicyStore
+    names: tuple[str, ...]
+    context: IdentityContext | None
 
 
 class ACLResolver:
@@ -53,6 +65,11 @@ class ACLResolver:
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return self._policies.get_acl(names, context, inline=at_once)
+
+    def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
+        """Return what `get_acl` compiles for a valid token, starting with its home."""
+        context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
+        return [PolicySource(self._tokens.namespace, self._policies, (*entry.policies, *identity_policies), context)]
 
     async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""

@@ -29,6 +29,10 @@ class ACLLayer(NamedTuple):
     prefix: str
     acl: ACL
 
+    def qualify_spelling(self, spelling: Spelling) -> Spelling:
+        """Return a spelling for paths as the policies of this layer name them."""
+        return spelling.below(self.prefix)._replace(mount=self.prefix + spelling.mount)
+
 
 class NestedACL(ACL):
     """The caller's policies in each namespace from its home down to the request's. Paths are relative to the latter.
@@ -48,12 +52,7 @@ class NestedACL(ACL):
         """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
         return NestedACL(
             tuple(
-                layer._replace(
-                    acl=layer.acl.with_spelling(
-                        spelling.below(layer.prefix)._replace(mount=layer.prefix + spelling.mount)
-                    )
-                )
-                for layer in self.layers
+                layer._replace(acl=layer.acl.with_spelling(layer.qualify_spelling(spelling))) for layer in self.layers
             )
         )
 
@@ -68,7 +67,7 @@ class NestedACL(ACL):
     ) -> Decision:
         """Authorize one request, like `ACL.check`."""
         decisions = [
-            layer.acl.check(operation, self._qualify(layer, path), data, wrap_ttl, has_wrap, fields)
+            layer.acl.check(operation, self.qualify(layer, path), data, wrap_ttl, has_wrap, fields)
             for layer in self.layers
         ]
         key = tuple(map(id, decisions))
@@ -95,7 +94,7 @@ class NestedACL(ACL):
             granting_namespaces=tuple(where for where, decision in granting for _ in decision.granting_policies),
         )
 
-    def _qualify(self, layer: ACLLayer, path: str) -> str:
+    def qualify(self, layer: ACLLayer, path: str) -> str:
         """Return a path as the policies of a layer name it."""
         full_path = layer.prefix + path.lstrip("/")
         if path in SELF_PATHS and layer is self.layers[0]:
@@ -105,7 +104,7 @@ class NestedACL(ACL):
         return full_path
 
     def _find_permissions(self, operation: Operation, path: str) -> list[Permission]:
-        permissions = (layer.acl.find_permission(operation, self._qualify(layer, path)) for layer in self.layers)
+        permissions = (layer.acl.find_permission(operation, self.qualify(layer, path)) for layer in self.layers)
         return [permission for permission in permissions if permission is not None]
 
     def find_permission(self, operation: Operation, path: str) -> Permission | None:

@@ -14,7 +14,13 @@ from strongroom_node.core.mounts.table import MountTable, build_default_mounts
 from strongroom_node.expiration.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.ledger import WorkKind
 from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_suffix, validate_name
-from strongroom_node.namespaces.store import Lineage, NamespaceLock, NamespaceRecord, build_not_found_error
+from strongroom_node.namespaces.store import (
+    Lineage,
+    NamespaceLock,
+    NamespaceRecord,
+    build_locked_error,
+    build_not_found_error,
+)
 from strongroom_node.namespaces.usage import NO_USAGE, Usage
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
@@ -64,6 +70,12 @@ class Descendants:
     def get_own_record(self) -> NamespaceRecord | None:
         """Return the record of the namespace itself; None for root."""
         return None if self._namespace.is_root else self._store.get(self._namespace.id)
+
+    def require_unlocked(self) -> None:
+        """Raise NamespaceLocked if this namespace or an ancestor is locked, for work outside its own pipeline."""
+        lineage = self._store.find_by_id(self._namespace.id)
+        if lineage is not None and lineage.locked_path:
+            raise build_locked_error(lineage)
 
     def get_usage(self, record: NamespaceRecord) -> Usage:
         """Return the usage of a namespace together with its descendants."""

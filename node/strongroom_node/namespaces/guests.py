@@ -3,7 +3,7 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.acl_resolver import ACLResolver, PolicySource
 from strongroom_node.identity.store import IdentityStore, ResolvedEntity
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.namespaces.names import parse_suffix
@@ -82,6 +82,17 @@ class TenantACLResolver(ACLResolver):
             nested = NestedACL(tuple(self._build_layer(each, rules[each.path]) for each in chain if each.path in rules))
             self._budget.put(self._nested, key, nested)
         return nested
+
+    def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
+        """Return what `get_acl` compiles for a valid token, starting with its home."""
+        home = self._links.ancestors.get(entry.namespace)
+        if home is None:
+            return super().list_policy_sources(entry, identity_policies)
+        return self._links.open_ancestor(home).acl_resolver.list_policy_sources(entry, identity_policies) + [
+            PolicySource(namespace, policies, entity.policies, entity.context)
+            for namespace, policies, entity in self.list_memberships(entry)
+            if entity.policies
+        ]
 
     async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""

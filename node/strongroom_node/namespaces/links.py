@@ -9,8 +9,7 @@ from strongroom_node.expiration.index import LeaseIndex
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.guests import TenantACLResolver
-from strongroom_node.namespaces.pipeline import build_locked_error
-from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
+from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, build_locked_error
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.namespace import Namespace

@@ -9,24 +9,16 @@ from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.pipeline import NamespaceBoundary, Pipeline
 from strongroom_node.core.services import NodeServices
-from strongroom_node.namespaces.store import Lineage
+from strongroom_node.namespaces.store import Lineage, build_locked_error
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import QuotaRoute
-from strongroom_node.sdk.errors import NamespaceLocked, RootNamespaceOnly, TooManyRequests
+from strongroom_node.sdk.errors import RootNamespaceOnly, TooManyRequests
 from strongroom_node.sdk.path import Handler
 from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response
 
 UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
-
-
-def build_locked_error(lineage: Lineage) -> NamespaceLocked:
-    """Return the error for a request to a locked namespace, in the words that Vault's clients match."""
-    return NamespaceLocked(
-        "API access to this namespace has been locked by an administrator - "
-        f'"{lineage.locked_path}" must be unlocked to gain access.'
-    )
 
 
 class TenantGuard:

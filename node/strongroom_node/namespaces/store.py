@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_suffix
-from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.errors import NamespaceLocked, NotFound
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import TENANT_PREFIX
@@ -95,6 +95,14 @@ ROOT_LINEAGE: Final = Lineage(ROOT_NAMESPACE, "", (ROOT_NAMESPACE,), has_childre
 def build_not_found_error() -> NotFound:
     """Return the error for a namespace that does not exist or is being deleted."""
     return NotFound("namespace not found")
+
+
+def build_locked_error(lineage: Lineage) -> NamespaceLocked:
+    """Return the error for a request to a locked namespace, in the words that Vault's clients match."""
+    return NamespaceLocked(
+        "API access to this namespace has been locked by an administrator - "
+        f'"{lineage.locked_path}" must be unlocked to gain access.'
+    )
 
 
 class NamespaceStore:

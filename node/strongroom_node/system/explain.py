@@ -5,12 +5,14 @@ a secret exists.
 """
 
 import ipaddress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
+from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE
 from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed
@@ -21,10 +23,12 @@ from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.cidr import address_in
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
+from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.kv_location import load_caller
 from strongroom_node.system.self_service import authorize_self_service, deny_request
 
 if TYPE_CHECKING:
@@ -43,6 +47,15 @@ _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_add
 DENIABLE_PATHS: Final = frozenset({"sys/explain", "sys/search", "sys/watch"})
 """Paths that need no policy, but whose handlers honor a `deny`."""
 
+_PRECEDENCE: Final = (
+    Reason.EXPLICIT_DENY,
+    Reason.GRANTED,
+    Reason.CONSTRAINT,
+    Reason.MISSING_CAPABILITY,
+    Reason.NO_RULE,
+)
+"""Of the policies of several namespaces, those with the earliest of these reasons explain the decision."""
+
 _NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
 _NO_VISIBLE_MOUNT: Final = (
     "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
@@ -51,11 +64,24 @@ _NO_VISIBLE_MOUNT: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Subject:
-    """The caller whose request is explained. `rejection` is set if the request fails before the policy check."""
+class _Layer:
+    """The subject's policies in one namespace. `missing` are the names that have no policy."""
 
-    policy_names: tuple[str, ...] = ()
+    namespace: Namespace
+    policies: dict[str, StoredPolicy] = field(default_factory=dict)
     identity: IdentityContext | None = None
+    missing: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    """The caller whose request to `namespace` is explained. `layers` start with its home.
+
+    `rejection` is set if the request fails before the policy check.
+    """
+
+    namespace: Namespace
+    layers: list[_Layer]
     rejection: Reason | None = None
 
 
@@ -76,25 +102,31 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    target = route_query(parts, parse_query(request), None if has_sudo else caller_acl)
-    subject = _resolve_subject(parts, request)
-    policies = {stored.name: stored for stored in parts.policies.load_policies(subject.policy_names)}
-    if proposed := parse_proposed_policies(parts, request, caller_acl):
-        policies |= proposed
-    arguments = (list(policies.values()), subject, target, parts.now())
+    query, entry = parse_query(request), _look_up_token(parts, request)
+    proposed = parse_proposed_policies(parts, request, caller_acl)
+    namespace_id, path = parts.descendants.locate(query.path)
+    with parts.descendants.keep_open(namespace_id) as opened:
+        opened.descendants.require_unlocked()
+        viewer = None if has_sudo else (await load_caller(opened, request)).acl
+        target = route_query(opened, replace(query, path=path), viewer)
+        subject = _resolve_subject(opened, entry, _parse_address(request))
+    if proposed:
+        subject = _add_policies(subject, parts.namespace, proposed)
+    size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
     try:
-        if sum(len(stored.text) for stored in policies.values()) > INLINE_CHARACTERS_MAX:
-            data = await engine.system.run_blocking(_compile_and_explain, *arguments)
+        if size > INLINE_CHARACTERS_MAX:
+            data = await engine.system.run_blocking(_compile_and_explain, subject, target, parts.now())
         else:
-            data = _compile_and_explain(*arguments)
+            data = _compile_and_explain(subject, target, parts.now())
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
     if target.route is None:
         # An allowed request would reveal a missing mount with its 404.
         data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
-    unknown = [name for name in dict.fromkeys(subject.policy_names) if name not in policies]
+    unknown = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
     data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in unknown]
-    return Response(data={"path": target.query.path, "operation": request.get("operation"), **data})
+    path = subject.namespace.path.removeprefix(parts.namespace.path) + target.query.path
+    return Response(data={"path": path, "operation": request.get("operation"), **data})
 
 
 def parse_query(request: Request) -> Query:
@@ -157,21 +189,32 @@ def _look_up_token(parts: Components, request: Request) -> TokenEntry | None:
     entity_id = request.get("entity_id", "")
     if entity_id and parts.identity.get_entity(entity_id) is None:
         raise BadRequest("no entity has this entity_id")
-    return TokenEntry(key="", policies=tuple(name.lower() for name in request.get("policies", ())), entity_id=entity_id)
+    names = tuple(name.lower() for name in request.get("policies", ()))
+    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=parts.namespace.token_home)
 
 
-def _resolve_subject(parts: Components, request: Request) -> _Subject:
-    entry, address = _look_up_token(parts, request), _parse_address(request)
+def _resolve_subject(parts: Components, entry: TokenEntry | None, address: str) -> _Subject:
+    reject = partial(_Subject, parts.namespace, [_Layer(parts.namespace)])
     if entry is None:
-        return _Subject(rejection=Reason.INVALID_TOKEN)
+        return reject(Reason.INVALID_TOKEN)
     if address and entry.bound_cidrs and not address_in(address, entry.bound_cidrs):
-        return _Subject(rejection=Reason.ADDRESS_NOT_ALLOWED)
-    if not entry.entity_id:
-        return _Subject(entry.policies)
-    if not parts.identity.is_active(entry.entity_id):
-        return _Subject(rejection=Reason.ENTITY_DISABLED)
-    names = (*entry.policies, *parts.identity.get_policies(entry.entity_id))
-    return _Subject(names, parts.identity.get_template_context(entry.entity_id))
+        return reject(Reason.ADDRESS_NOT_ALLOWED)
+    if (identity_policies := parts.acl_resolver.get_identity_policies(entry)) is None:
+        return reject(Reason.ENTITY_DISABLED)
+    layers = []
+    for namespace, store, names, identity in parts.acl_resolver.list_policy_sources(entry, identity_policies):
+        policies = {stored.name: stored for stored in store.load_policies(names)}
+        missing = tuple(name for name in dict.fromkeys(names) if name not in policies)
+        layers.append(_Layer(namespace, policies, identity, missing))
+    return _Subject(parts.namespace, layers)
+
+
+def _add_policies(subject: _Subject, namespace: Namespace, proposed: dict[str, StoredPolicy]) -> _Subject:
+    """Return the subject with policies that replace or join those that it has in a namespace."""
+    layers = {layer.namespace: layer for layer in subject.layers}
+    layer = layers.get(namespace, _Layer(namespace))
+    layers[namespace] = replace(layer, policies=layer.policies | proposed)
+    return replace(subject, layers=list(layers.values()))
 
 
 def _parse_address(request: Request) -> str:
@@ -197,16 +240,42 @@ def parse_proposed_policies(parts: Components, request: Request, caller_acl: ACL
     return proposed
 
 
-def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: Target, now: float) -> dict[str, Any]:
+def _explain_layers(subject: _Subject, query: Query, now: float) -> tuple[ACL, Explanation, Namespace]:
+    """Return the subject's ACL, and the explanation and the namespace of the policies that decide."""
+    parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
+    nested = NestedACL(
+        tuple(
+            ACLLayer(
+                layer.namespace,
+                subject.namespace.path.removeprefix(layer.namespace.path),
+                compile_policies(policies, now, layer.identity),
+            )
+            for layer, policies in zip(subject.layers, parsed, strict=True)
+        )
+    )
+    home = nested.layers[0]
+    if home.acl.is_root or (len(nested.layers) == 1 and not home.prefix):
+        return home.acl, explain(parsed[0], query, subject.layers[0].identity, now, home.acl), home.namespace
+    results = []
+    for layer, policies, compiled in zip(subject.layers, parsed, nested.layers, strict=True):
+        spelling = None if query.spelling is None else compiled.qualify_spelling(query.spelling)
+        qualified = replace(query, path=nested.qualify(compiled, query.path), spelling=spelling)
+        results.append((explain(policies, qualified, layer.identity, now, compiled.acl), layer.namespace))
+    explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
+    if all(is_allowed(nested, query, operation) for operation in query.operations):
+        # One namespace may grant "create", and another "update".
+        explanation = replace(explanation, reason=Reason.GRANTED, missing_capabilities=0, suggested_rule="")
+    return nested, explanation, namespace
+
+
+def _compile_and_explain(subject: _Subject, target: Target, now: float) -> dict[str, Any]:
     """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
-    policies, query, declaration = [policy.parse() for policy in stored], target.query, target.declaration
-    acl = compile_policies(policies, now, subject.identity)
+    query, declaration = target.query, target.declaration
+    acl, explanation, namespace = _explain_layers(subject, query, now)
     operations = query.operations
     if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
         operations = _WRITE
-    if subject.rejection is None:
-        explanation = explain(policies, query, subject.identity, now, acl)
-    else:
+    if subject.rejection is not None:
         explanation = Explanation(subject.rejection)
     if declaration is not None and not declaration.needs_policy:
         is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in DENIABLE_PATHS
@@ -216,11 +285,19 @@ def _compile_and_explain(stored: list[StoredPolicy], subject: _Subject, target: 
         explanation = replace(explanation, suggested_rule="")
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
+    hints = _build_hints(acl, target, decisions)
+    if namespace != subject.namespace and (explanation.rules or explanation.suggested_rule):
+        where = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
+        prefix = subject.namespace.path.removeprefix(namespace.path)
+        hints.append(f"The rules belong to {where}, where this path starts with {prefix}.")
+    home = subject.layers[0].namespace.path
     return {
         **describe_explanation(explanation),
-        "policies": sorted(policy.name for policy in policies),
+        "policies": sorted(
+            layer.namespace.path.removeprefix(home) + name for layer in subject.layers for name in layer.policies
+        ),
         "operations": decisions,
-        "hints": _build_hints(acl, target, decisions),
+        "hints": hints,
     }
 
 
@@ -273,6 +350,7 @@ PATHS: Final = (
         update=explain_request,
         any_token=True,
         where=Where.ANY,
+        in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
         answer={
             "path": Text("The path as policies see it."),

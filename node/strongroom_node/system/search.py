@@ -190,6 +190,7 @@ PATHS: Final = (
         update=search_secrets,
         any_token=True,
         where=Where.ANY,
+        in_namespaces=True,
         body_bytes_max=64 << 10,
         answer={
             "results": AnyValue("Secrets, with path, mount, name, kv_version, version, updated_time, deleted."),

@@ -1,24 +1,29 @@
 """`sys/watch`: a long poll that returns when a path, a listing or one of the caller's leases has changed."""
 
+from collections.abc import Container, Iterable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from strongroom_node.core.components import Components
+from strongroom_node.namespaces.descendants import Descendants
+from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.cidr import is_address_allowed
 from strongroom_node.sdk.envelope import envelope
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.system.self_service import authorize_self_service
-from strongroom_node.watch.indexes import KEYS_MAX, IndexCache, compute_index, compute_listing_index
+from strongroom_node.watch.indexes import KEYS_MAX, compute_index, compute_listing_index
 from strongroom_node.watch.protocol import (
+    LOCKED,
     PATH_LENGTH_MAX,
     PATHS_MAX,
     POLICIES_CHANGED,
@@ -40,77 +45,109 @@ WAIT_SECONDS_MAX: Final = 600.0
 BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
 """Enough for the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
+NAMESPACES_MAX: Final = 16
+"""Namespaces that the names of one watch may lead into. A check may have to open each, which takes a millisecond."""
+
 _DENIED: Final = "permission denied"
 _UNWATCHABLE: Final = "cannot be watched"
 
 
-class _Caller(NamedTuple):
-    """All that a waiting watch retains of its request, besides the paths."""
+class _Query(NamedTuple):
+    """All that a waiting watch retains of its request."""
 
     token: str
     address: str
+    previous: Indexes
+    names: dict[str, dict[str, str]]
+    """By namespace ID: each path or lease as the caller names it, and as that namespace does."""
+    leases: frozenset[str]
+    uncounted: set[str]
+    """The paths that the first check counts as used, if they are KV secrets."""
 
     def __repr__(self) -> str:
-        return f"<Caller {self.address}>"
+        return f"<Query from {self.address}>"
 
 
 async def watch(engine: "SystemEngine", request: Request) -> Response:
     """Return a stream that waits for a change."""
     # This also compiles large policies, so that polling does not have to.
     await authorize_self_service(engine.parts, request)
+    if (entry := request.auth) is None:
+        raise PermissionDenied
     seconds: float = request.get("wait")
     if not 0 <= seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
-    leases, registry = request.get("leases") or {}, engine.core.parts.watchers
+    leases, parts = request.get("leases") or {}, engine.parts
     previous = validate_indexes(request.get("paths") or {}, leases)
-    caller = _Caller(request.token, request.remote_address)
-    uncounted = [name for name in previous if name not in leases]
-    check = partial(
-        _compute_watch_result, engine.parts, registry.indexes, caller, previous, frozenset(leases), uncounted
-    )
+    names = _group_by_namespace(parts, previous, leases)
+    for namespace_id in names.keys() - {parts.namespace.id}:
+        with suppress(NotFound), parts.descendants.keep_open(namespace_id) as opened:
+            await opened.acl_resolver.load_acl(entry, request.identity_policies)
+    uncounted = {name for name in previous if name not in leases}
+    query = _Query(request.token, request.remote_address, previous, names, frozenset(leases), uncounted)
+    # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
+    check = partial(_compute_watch_result, parts.descendants, parts.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    pending = Watch(registry, request.token, seconds, check, encode, size=sum(map(len, previous)))
+    pending = Watch(parts.watchers, request.token, seconds, check, encode, size=sum(map(len, previous)))
     return Response(stream=Stream(pending, JSON))
+
+
+def _group_by_namespace(parts: Components, names: Iterable[str], leases: Container[str]) -> dict[str, dict[str, str]]:
+    """Map the ID of each namespace to the names in it, and each name to its form there. Omit those beyond the limit."""
+    groups: dict[str, dict[str, str]] = {}
+    for name in names:
+        if name in leases:
+            home = parts.descendants.find_within(parse_suffix(name) or parts.namespace.id)
+            namespace_id, relative = (home or parts.namespace).id, name
+        else:
+            namespace_id, relative = parts.descendants.locate(name)
+        if namespace_id in groups or len(groups) < NAMESPACES_MAX:
+            groups.setdefault(namespace_id, {})[name] = relative
+    return groups
 
 
 def _encode_response(request_id: str, result: Result) -> bytes:
     return msgspec.json.encode(envelope(request_id, Response(data=result)))
 
 
-def _compute_watch_result(
-    parts: Components,
-    cache: IndexCache,
-    caller: _Caller,
-    previous: Indexes,
-    leases: frozenset[str],
-    uncounted: list[str],
-) -> Result | None:
-    """Compute the result from the current state and the token's current permissions.
-
-    The first call counts the watched KV secrets in `uncounted` as used, and empties the list.
-    """
-    entry = parts.tokens.lookup(caller.token)
-    is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(caller.address, entry.bound_cidrs))
-    if entry is None or not is_valid or (entry.entity_id and not parts.identity.is_active(entry.entity_id)):
-        return compare_indexes(previous, dict.fromkeys(previous, _DENIED))
-    policies = parts.identity.get_policies(entry.entity_id) if entry.entity_id else ()
-    try:
-        acl = parts.acl_resolver.get_acl(entry, policies, at_once=False)
-    except PolicyNotCompiled:
-        return build_empty_result(POLICIES_CHANGED)
-    current: dict[str, int | str] = {}
+def _compute_watch_result(descendants: Descendants, own_id: str, query: _Query) -> Result | None:
+    """Compute the result from the current state and the token's current permissions."""
+    current: dict[str, int | str] = dict.fromkeys(query.previous, _UNWATCHABLE)
     keys_left = KEYS_MAX
-    for name in previous:
-        if name in leases:
+    for namespace_id, names in query.names.items():
+        try:
+            with descendants.keep_open(namespace_id) as parts:
+                parts.descendants.require_unlocked()
+                keys_left = _read_indexes(parts, query, current, keys_left)
+        except PolicyNotCompiled:
+            return build_empty_result(POLICIES_CHANGED)
+        except (NotFound, NamespaceLocked) as error:
+            if isinstance(error, NamespaceLocked) and namespace_id == own_id:
+                return build_empty_result(LOCKED)
+            current |= dict.fromkeys(names, _DENIED)
+    return compare_indexes(query.previous, current)
+
+
+def _read_indexes(parts: Components, query: _Query, current: dict[str, int | str], keys_left: int) -> int:
+    """Add one namespace's names to `current`, and return what remains of the budget. Raises PolicyNotCompiled."""
+    names, resolver = query.names[parts.namespace.id], parts.acl_resolver
+    entry = resolver.lookup_token(query.token)
+    is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
+    if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
+        current |= dict.fromkeys(names, _DENIED)
+        return keys_left
+    acl = resolver.get_acl(entry, policies, at_once=False)
+    for name, path in names.items():
+        if name in query.leases:
             current[name] = _get_lease_validity(parts, entry, name)
-        else:
-            current[name], key_count = _get_path_index(parts, cache, acl, name, has_budget=keys_left > 0)
-            keys_left -= key_count
-    while uncounted:
-        path = uncounted.pop()
-        if isinstance(current[path], int) and parts.usage.identify(path) is not None:
-            parts.usage.requests.count_watch(entry, path)
-    return compare_indexes(previous, current)
+            continue
+        current[name], key_count = _get_path_index(parts, acl, path, has_budget=keys_left > 0)
+        keys_left -= key_count
+        if name in query.uncounted:
+            query.uncounted.remove(name)
+            if isinstance(current[name], int) and parts.usage.identify(path) is not None:
+                parts.usage.requests.count_watch(entry, path)
+    return keys_left
 
 
 def _get_lease_validity(parts: Components, entry: TokenEntry, lease_id: str) -> int | str:
@@ -126,9 +163,7 @@ def _get_lease_validity(parts: Components, entry: TokenEntry, lease_id: str) -> 
     return 0 if 0 < lease.expire_time <= parts.now() else 1
 
 
-def _get_path_index(
-    parts: Components, cache: IndexCache, acl: ACL, path: str, *, has_budget: bool
-) -> tuple[int | str, int]:
+def _get_path_index(parts: Components, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
     A denial does not reveal whether the path exists.
@@ -150,8 +185,10 @@ def _get_path_index(
         return _UNWATCHABLE, 0
     compute = compute_listing_index if operation is Operation.LIST else compute_index
     try:
-        index, key_count = cache.get(
-            path, parts.scope.backend.epoch, partial(compute, route.engine, declaration, captures)
+        index, key_count = parts.watchers.indexes.get(
+            parts.namespace.path + path,
+            parts.scope.backend.epoch,
+            partial(compute, route.engine, declaration, captures),
         )
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0
@@ -173,6 +210,7 @@ PATHS = (
         any_token=True,
         body_bytes_max=BODY_BYTES_MAX,
         where=Where.ANY,
+        in_namespaces=True,
         answer={
             "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),
             "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),

@@ -22,6 +22,7 @@ SEALED: Final = "this node is sealed or stopping; retry on another node"
 UNREADABLE: Final = "this node cannot read its state; retry on another node"
 RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
+LOCKED: Final = "the namespace is locked; retry later"
 DEPOSED: Final = "this node is no longer active; retry"
 _CUT_OFF: Final = "this node cannot reach a quorum; retry on another node"
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
+from urllib.parse import unquote
 
 from msgspec import msgpack
 
@@ -24,7 +25,7 @@ from strongroom_node.ha.index_header import RequiredIndex
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.responder import Responder
+from strongroom_node.http.responder import API_PREFIX, NAMESPACE_HEADER, Responder
 from strongroom_node.http.server.acceptor import DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.relay import relay_connection, serialize_request
@@ -35,7 +36,7 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.errors import NotFound, RedirectToActive
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -45,9 +46,10 @@ from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
 from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, REDIRECT, WorkerReport
-from strongroom_storage.errors import NotActive
+from strongroom_storage.errors import NotActive, StorageError
 
-PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", "/v1/sys/watch"}
+WATCH_PATH: Final = "sys/watch"
+PASSED_THROUGH: Final = SNAPSHOTS | {"/v1/sys/monitor", API_PREFIX + WATCH_PATH}
 """Paths whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
@@ -170,6 +172,7 @@ class WorkerResponder(Responder):
         super().__init__(inner.traffic.handle, inner.parts, settings)
         self._gateway = inner.gateway
         self._look = inner.look
+        self._namespaces = inner.namespaces.store
         self._number = number
         self._give_back = give_back
 
@@ -177,7 +180,8 @@ class WorkerResponder(Responder):
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Start handling a request. Relay the connection to the core process for a path in `PASSED_THROUGH`."""
-        if head.target.partition("?")[0] in PASSED_THROUGH:
+        path = head.target.partition("?")[0]
+        if path in PASSED_THROUGH or (path.endswith("/" + WATCH_PATH) and self._is_tenant_watch(head, path)):
             if not head.knows_chunks:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
             start = serialize_request(head, body if upload is None else None)
@@ -185,6 +189,16 @@ class WorkerResponder(Responder):
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._look()
         return super().start_response(head, body, connection, upload)
+
+    def _is_tenant_watch(self, head: RequestHead, path: str) -> bool:
+        """Return whether the segments before `sys/watch` are namespaces, rather than a mount and a folder."""
+        self._look()
+        named = head.headers.get(NAMESPACE_HEADER, "").strip("/")
+        header = f"{self.settings.chroot_namespace}/{'' if named == 'root' else named}".strip("/")
+        try:
+            return self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))[1] == WATCH_PATH
+        except (NotFound, StorageError):  # the pipeline reports it
+            return False
 
     async def _pass_through(self, connection: HTTPConnection, arrived: bytes) -> EncodedResponse:
         ours, theirs = create_socket_pair(socket.SOCK_STREAM)

@@ -1,0 +1,145 @@
+"""`sys/watch`, `sys/explain` and `sys/search` in namespaces, for their own tokens and for those of ancestors."""
+
+import asyncio
+
+import msgspec
+import pytest
+from support.kv_tools import build_policy
+from support.namespaces import create_namespaces, create_token
+
+from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied
+from strongroom_node.system.watch import NAMESPACES_MAX
+from strongroom_node.watch.protocol import LOCKED
+
+DENIED = "permission denied"
+
+
+async def watch(node, prefix, token, **fields):
+    response = await node.ask("update", f"{prefix}sys/watch", token, wait="30s", **fields)
+    try:
+        return msgspec.json.decode(b"".join([chunk async for chunk in response.stream.pieces]))["data"]
+    finally:
+        response.stream.pieces.close()
+
+
+async def start_watch(node, prefix, token, name, field="paths"):
+    """Return the task of a watch that waits for the next change."""
+    current = (await watch(node, prefix, token, **{field: {name: None}}))["changed"]
+    assert current[name]
+    count, task = len(node.core.parts.watchers), asyncio.create_task(watch(node, prefix, token, **{field: current}))
+    while len(node.core.parts.watchers) == count:
+        assert not task.done(), task.result()
+        await asyncio.sleep(0)
+    return task
+
+
+@pytest.mark.parametrize(
+    ("home", "prefix", "path"), [("a/c/", "a/c/", "kv/x"), ("", "a/c/", "kv/x"), ("a/", "a/", "c/kv/x")]
+)
+async def test_a_watch_reports_its_namespace_even_after_an_eviction(node, home, prefix, path):
+    token = await create_token(node, home)
+    task, sibling = await start_watch(node, prefix, token, path), await start_watch(node, "b/", "root", "kv/x")
+    node.core.namespaces.evict(node.ids["a/c"])
+    await node.ask("update", "a/c/kv/x", value="new")
+    assert await task == await watch(node, prefix, token, paths={path: None})
+    assert not sibling.done()
+    await node.ask("delete", "b/kv/x")
+    assert (await sibling)["changed"] == {"kv/x": 0}
+
+
+@pytest.mark.parametrize(("home", "prefix"), [("a/c/", "a/c/"), ("a/", "a/c/"), ("a/", "a/")])
+async def test_a_watch_reports_a_revoked_lease(node, home, prefix):
+    token = await create_token(node, home)
+    lease_id = (await node.ask("read", "a/c/accounts/creds", token)).secret.lease_id
+    task = await start_watch(node, prefix, token, lease_id, "leases")
+    await node.ask("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
+    assert (await task)["changed"] == {lease_id: 0}
+
+
+async def test_a_watch_needs_the_permission_in_the_namespace_of_the_path(node):
+    token = await create_token(node, "a/", build_policy({"kv/*": "read"}))
+    result = await watch(node, "a/", token, paths=dict.fromkeys(("kv/x", "c/kv/x", "../b/kv/x")))
+    assert (list(result["changed"]), result["refused"]) == (["kv/x"], dict.fromkeys(("c/kv/x", "../b/kv/x"), DENIED))
+    assert (await watch(node, "a/c/", token, paths={"kv/x": None}))["refused"] == {"kv/x": DENIED}
+    assert isinstance(await node.refusal("update", "b/sys/watch", token, paths={"kv/x": None}), PermissionDenied)
+
+
+async def test_a_lock_and_a_deletion_end_a_watch(node):
+    inside, above = await start_watch(node, "a/c/", "root", "kv/x"), await start_watch(node, "", "root", "a/kv/x")
+    await node.ask("update", "sys/namespaces/api-lock/lock/a")
+    assert ((await inside)["ended"], (await above)["refused"]) == (LOCKED, {"a/kv/x": DENIED})
+    assert isinstance(await node.refusal("update", "sys/explain", path="a/kv/x"), NamespaceLocked)
+    deleted = await start_watch(node, "b/", "root", "kv/x")
+    await node.ask("delete", "sys/namespaces/b")
+    assert (await deleted)["refused"] == {"kv/x": DENIED}
+
+
+async def test_one_watch_opens_a_limited_number_of_namespaces(node):
+    names = [f"n{number}" for number in range(NAMESPACES_MAX + 1)]
+    await create_namespaces(node, *names)
+    before = node.core.namespaces.opened_count
+    node.core.namespaces.open_max = 100
+    result = await watch(node, "", "root", paths={f"{name}/kv/x": None for name in names})
+    assert len(result["refused"]) == len(names)
+    assert node.core.namespaces.opened_count - before == NAMESPACES_MAX
+
+
+async def create_guest(node, root_rules: dict[str, str], group_rules: dict[str, str]) -> str:
+    """Return a token of root whose entity is in a group of `a`."""
+    await node.policy("home", build_policy(root_rules))
+    await node.ask("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["home"])
+    auth = (await node.ask("update", "auth/token/create/r", entity_alias="ann")).auth
+    await node.ask("update", "a/sys/policies/acl/team", policy=build_policy(group_rules))
+    await node.ask("update", "a/identity/group", name="g", policies=["team"], member_entity_ids=[auth.entity_id])
+    return auth.client_token
+
+
+@pytest.mark.parametrize(
+    ("root_rules", "group_rules", "reason", "rule"),
+    [
+        ({"a/c/kv/*": "read"}, {"other": "read"}, "granted", ("home", "a/c/kv/*")),
+        ({"kv/*": "read"}, {"c/kv/*": "read"}, "granted", ("team", "c/kv/*")),
+        ({"a/*": "read"}, {"c/kv/x": "deny"}, "explicit_deny", ("team", "c/kv/x")),
+        ({"a/*": "deny"}, {"c/kv/x": "read"}, "explicit_deny", ("home", "a/*")),
+        ({"kv/*": "read"}, {"c/kv/x": "list"}, "missing_capability", ("team", "c/kv/x")),
+        ({"kv/*": "read"}, {"kv/*": "read"}, "no_rule", None),
+    ],
+)
+async def test_an_explanation_names_the_rule_that_decides_for_a_guest(node, root_rules, group_rules, reason, rule):
+    token = await create_guest(node, root_rules, group_rules)
+    data = (await node.ask("update", "sys/explain", token, path="a/c/kv/x")).data
+    assert (data["path"], data["reason"]) == ("a/c/kv/x", reason)
+    assert [(each["policy"], each["path"]) for each in data["rules"]] == ([rule] if rule else [])
+    assert data["policies"] == ["a/team", "default", "home"]
+    assert any(hint.startswith("The rules belong to") for hint in data["hints"])
+    if data["allowed"]:
+        assert (await node.ask("read", "a/c/kv/x", token)).data.keys() == {"owner"}
+        assert (await node.ask("update", "a/c/sys/explain", token, path="kv/x")).data == {**data, "path": "kv/x"}
+    else:
+        assert isinstance(await node.refusal("read", "a/c/kv/x", token), PermissionDenied)
+
+
+async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
+    admin, reader = await create_token(node, "a/"), await create_token(node, "a/", build_policy({"kv/*": "read"}), "r")
+
+    async def explain(**fields):
+        return (await node.ask("update", "a/sys/explain", admin, **{"path": "kv/x", **fields})).data
+
+    assert (await explain(token=reader))["allowed"]
+    assert (await explain(policies=["r"]))["allowed"]
+    assert not (await explain(policies=["root"]))["allowed"]
+    assert 'path "c/kv/x"' in (await explain(token=reader, path="c/kv/x"))["suggested_rule"]
+    assert (await explain(token=reader, path="c/kv/x", proposed_policies={"p": build_policy({"c/*": "read"})}))[
+        "allowed"
+    ]
+    for token in ("root", await create_token(node, "b/")):
+        assert (await explain(token=token))["reason"] == "invalid_token"
+
+
+async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
+    for path in ("a/kv/open", "a/kv/hidden", "b/kv/open-b", "kv/open-root", "a/c/kv/open-c"):
+        await node.ask("update", path, value="v")
+    guest = await create_guest(node, {"a/kv/hidden": "deny"}, {"kv/*": "read"})
+    for token, expected in ((await create_token(node, "a/"), ["hidden", "open", "x"]), (guest, ["open", "x"])):
+        results = (await node.ask("update", "a/sys/search", token)).data["results"]
+        assert [result["path"] for result in results] == [f"kv/{name}" for name in expected]
