@@ -10,6 +10,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
@@ -24,6 +25,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
 from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
+from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
@@ -54,10 +56,13 @@ _NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snap
 class FolderUndo:
     """The scan and the transactions of one request."""
 
-    def __init__(self, engine: "SystemEngine", caller: KVCaller, location: KVLocation, time: int | None) -> None:
+    def __init__(
+        self, parts: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
+    ) -> None:
         """Check what does not depend on the store, so that these errors reveal nothing. Raises PermissionDenied."""
         self.archive = ArchivedFolder()
-        self._engine, self._caller, self._location, self._time = engine, caller, location, time
+        self._parts, self._scans = parts, scans
+        self._caller, self._location, self._time = caller, location, time
         self._filter = SecretFilter(caller.acl, location.engine.mount.path, is_versioned=True)
         self._trash_keys: dict[str, str] = {}
         author = identify_author(caller.request, "undo")
@@ -74,7 +79,7 @@ class FolderUndo:
     async def run(self) -> Response:
         """Plan the undo, and carry it out unless this is a dry run."""
         request, location = self._caller.request, self._location
-        await self._engine.scans.run_steps(self._scan())
+        await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
         if not self._secret_count:
             hint = "" if location.is_folder else "; the path of a folder ends with a slash"
@@ -179,7 +184,7 @@ class FolderUndo:
             )
 
     async def _apply(self, changes: Sequence[SecretUndo]) -> None:
-        parts, location = self._engine.parts, self._location
+        parts, location = self._parts, self._location
         mount = location.engine.mount
         accesses = (
             SecretAccess(operation, mount, location.build_api_path(prefix, undo.name))
@@ -241,7 +246,9 @@ async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
     """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
     time = parse_time(request.get("to", ""), micros(engine.parts.now()))
     caller = await load_caller(engine.parts, request)
-    return await FolderUndo(engine, caller, await resolve_location(engine.parts, caller, "path"), time).run()
+    return await FolderUndo(
+        engine.parts, engine.scans, caller, await resolve_location(engine.parts, caller, "path"), time
+    ).run()
 
 
 FIELDS: Final[dict[str, Field]] = {

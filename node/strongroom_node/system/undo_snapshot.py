@@ -3,6 +3,8 @@
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.undo import ArchivedFolder
 from strongroom_node.ha.snapshots.verdict import GOOD
@@ -49,24 +51,33 @@ class _ArchiveCollector:
 
 
 async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
-    """Undo changes with the snapshot in the request body. The fields are in the query."""
+    """Undo changes with the snapshot in the request body. The fields are in the query.
+
+    A snapshot holds all namespaces, so only root accepts one. The path may lead into any other namespace.
+    """
     archives = require_snapshot_support(engine)
     archives.restorer.require_active()
     if unknown := sorted(request.query.keys() - FIELDS.keys()):  # a mistyped dry_run must not change anything
         raise BadRequest(f"unknown query parameter {unknown[0][:64]!r}")
     request.fields = coerce_fields(FIELDS, request.query)
-    if request.upload is None:
+    if (upload := request.upload) is None:
         raise BadRequest("no snapshot provided: send it as the request body")
     time = parse_time(text, micros(engine.parts.now())) if (text := request.get("to", "")) else None
-    caller = await load_caller(engine.parts, request)
-    location = await resolve_location(engine.parts, caller, "path")
-    undo, mount = FolderUndo(engine, caller, location, time), location.engine.mount
-    query = ExportQuery(mount.uuid, mount.path, location.name)
-    export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
-    verdict = await archives.verifier.verify_upload(request.upload, export)
-    if verdict.result != GOOD:
-        raise BadRequest(f"cannot use the snapshot ({verdict.reason}): {verdict.error}")
-    return await undo.run()
+    namespace_id, path = engine.parts.descendants.locate(request.get("path", "").removeprefix("/"))
+    with engine.parts.descendants.keep_open(namespace_id) as parts:
+        parts.descendants.require_unlocked()
+        if not parts.namespace.is_root:  # the audit entries of the secrets belong to their namespace
+            header, fields = parts.namespace.path.removesuffix("/"), {**request.fields, "path": path}
+            request = replace(request, namespace=header, resolved_namespace=parts.namespace, fields=fields)
+        caller = await load_caller(parts, request)
+        location = await resolve_location(parts, caller, "path")
+        undo, mount = FolderUndo(parts, engine.scans, caller, location, time), location.engine.mount
+        query = ExportQuery(mount.uuid, mount.path, location.name, parts.namespace.path)
+        export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
+        verdict = await archives.verifier.verify_upload(upload, export)
+        if verdict.result != GOOD:
+            raise BadRequest(f"cannot use the snapshot ({verdict.reason}): {verdict.error}")
+        return await undo.run()
 
 
 PATHS: Final = (

@@ -32,39 +32,49 @@ SAMPLE_ENTRIES: Final = 20
 _BUILTIN_TYPES: Final = frozenset({"identity", "token", *engine_registry.BUILTIN, *auth_registry.BUILTIN})
 
 
-def boot_mounts(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
-    """Parse every policy, start every mount and read from it. Raises VerificationFailed."""
-    asyncio.run(_boot(barrier, verdict, on_progress))
+def boot_mounts(
+    barrier: Barrier, namespace_ids: list[str], verdict: Verdict, on_progress: Callable[[str, float], None]
+) -> None:
+    """Parse every policy, start every mount and read from it, in each namespace. Raises VerificationFailed."""
+    asyncio.run(_boot(barrier, namespace_ids, verdict, on_progress))
 
 
 async def _reject_as_standby(*_arguments: object) -> NoReturn:
     raise NotActive("a snapshot is read-only")
 
 
-async def _boot(barrier: Barrier, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
+async def _boot(
+    barrier: Barrier, namespace_ids: list[str], verdict: Verdict, on_progress: Callable[[str, float], None]
+) -> None:
     host, config = HostServices(), CoreConfig()
     audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_rules).broker
     services = NodeServices(
         barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_as_standby
     )
     namespaces = NamespaceTree(services)
-    parts = namespaces.root.parts
+    try:
+        for namespace_id in namespace_ids:
+            with namespaces.keep_open(namespace_id) as runtime:
+                await _boot_namespace(runtime.parts, verdict, on_progress)
+            namespaces.evict(namespace_id)
+    finally:
+        await namespaces.close()
+        services.close()
+
+
+async def _boot_namespace(parts: Components, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
     step = "a policy"
     try:
         for name in parts.policies.list_names():
             for policy in parts.policies.load_policies((name,)):
                 policy.parse()
-        mounts = [mount for mount in parts.mounts.all().values() if not mount.tainted and mount.type != "system"]
-        for mount in mounts:
-            on_progress("Starting mounts", verdict.booted_mounts / len(mounts))
+        for mount in [mount for mount in parts.mounts.all().values() if not mount.tainted and mount.type != "system"]:
+            on_progress("Starting mounts", verdict.booted_mounts / verdict.mounts)
             step = f'a mount of type "{mount.type}"'
             verdict.boot_reads += await _sample_mount(parts, mount)
             verdict.booted_mounts += 1
     except Exception as error:  # engines may raise anything, and their messages may hold names
         raise VerificationFailed(FailureReason.BOOT_FAILED, f"{step} cannot be read: {type(error).__name__}") from error
-    finally:
-        await namespaces.close()
-        services.close()
 
 
 async def _sample_mount(parts: Components, mount: Mount) -> int:

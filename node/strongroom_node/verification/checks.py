@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -15,14 +16,16 @@ from strongroom_node.engines import registry as engine_registry
 from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, VERSIONS, build_data_key
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.namespaces.store import PREFIX, NamespaceStore, decode_record
 from strongroom_node.sdk.entry_points import AUTH_METHODS, ENGINES, find_plugins
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_node.verification.boot import boot_mounts
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import RESERVED, is_bootstrap_key
+from strongroom_storage.entry import RESERVED, TENANT_PREFIX, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 _PROGRESS_RECORDS: Final = 4096
@@ -63,11 +66,11 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
             verdict.index = contents.index
             unseal_snapshot(store.barrier, contents, options.unwrap)
             _decrypt_records(store, verdict, options.on_progress)
-            mounts = load_mounts(store.barrier)
+            mounts = {namespace_id: load_mounts(store, namespace_id) for namespace_id in list_namespace_ids(store)}
             _check_secrets(store, mounts, verdict, options.on_progress)
-            _check_mount_types(mounts, verdict)
+            _check_mount_types(list(chain.from_iterable(mounts.values())), verdict)
             if options.boot:
-                boot_mounts(store.barrier, verdict, options.on_progress)
+                boot_mounts(store.barrier, list(mounts), verdict, options.on_progress)
     except VerificationFailed as failure:
         return verdict.with_failure(failure)
     return verdict
@@ -118,23 +121,44 @@ def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callabl
         raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, message)
 
 
-def load_mounts(barrier: Barrier) -> list[Mount]:
-    """Return the mounts, except those that were being disabled, whose data is partly deleted."""
+def list_namespace_ids(store: ScratchStore) -> list[str]:
+    """Return the IDs of root and of all other namespaces, except those that were being deleted."""
     try:
-        return [mount for mount in MountTable(barrier, TTLLimits(0, 0)).all().values() if not mount.tainted]
+        records = [decode_record(store.barrier.open(*item)) for item in store.scan(f"{PREFIX}id/".encode())]
+    except msgspec.DecodeError as error:
+        raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, "a namespace cannot be decoded") from error
+    return [ROOT_ID, *(record.id for record in records if not record.tainted)]
+
+
+def build_storage_prefix(namespace_id: str, mount: Mount) -> str:
+    """Return the prefix of a mount's records in the whole store."""
+    return mount.storage_prefix if namespace_id == ROOT_ID else f"{TENANT_PREFIX}{namespace_id}/{mount.storage_prefix}"
+
+
+def load_mounts(store: ScratchStore, namespace_id: str) -> list[Mount]:
+    """Return a namespace's mounts, except those that were being disabled, whose data is partly deleted."""
+    scope = NamespaceStore(store.barrier).create_scope(namespace_id)
+    try:
+        return [mount for mount in MountTable(scope, TTLLimits(0, 0)).all().values() if not mount.tainted]
     except msgspec.DecodeError as error:
         raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, "the mount table cannot be decoded") from error
 
 
 def _check_secrets(
-    store: ScratchStore, mounts: list[Mount], verdict: Verdict, on_progress: Callable[[str, float], None]
+    store: ScratchStore, mounts: dict[str, list[Mount]], verdict: Verdict, on_progress: Callable[[str, float], None]
 ) -> None:
     """Count the KV secrets, and check that every version that is not destroyed has its data.
 
     A lookup per version would read the whole store in random order. Two sequential scans instead sum the hashes of the
     expected and of the stored keys, and only a mount whose sums differ needs the lookups.
     """
-    for prefix in (mount.storage_prefix for mount in mounts if mount.type == "kv" and not mount.is_auth):
+    prefixes = (
+        build_storage_prefix(namespace_id, mount)
+        for namespace_id, table in mounts.items()
+        for mount in table
+        if mount.type == "kv" and not mount.is_auth
+    )
+    for prefix in prefixes:
         verdict.secrets += sum(1 for _ in store.scan((prefix + UNVERSIONED).encode()))
         expected_sum = 0
         for keys in _iter_data_keys(store, prefix):

@@ -11,7 +11,9 @@ from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.engines.kv.store import list_data_keys
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery
-from strongroom_node.verification.checks import VerificationOptions, load_mounts, unseal_snapshot
+from strongroom_node.namespaces.store import NamespaceStore
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.verification.checks import VerificationOptions, build_storage_prefix, load_mounts, unseal_snapshot
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage.errors import FrameInvalid
 
@@ -24,16 +26,25 @@ def export_secrets(
         with open_scratch_store(options.scratch, options.spare_bytes) as store:
             contents = store.load(archive, lambda _done: None)
             unseal_snapshot(store.barrier, contents, options.unwrap)
-            mounts = [mount for mount in load_mounts(store.barrier) if is_versioned_mount(mount)]
+            namespace_id = _find_namespace_id(store, query.namespace_path)
+            mounts = list(filter(is_versioned_mount, load_mounts(store, namespace_id))) if namespace_id else []
             matches = [mount for mount in mounts if mount.uuid == query.mount_uuid]
             matches += [mount for mount in mounts if mount.path == query.mount_path]
             send(ExportedPart(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
             if matches:
-                for part in _iter_records(store, matches[0].storage_prefix, query.name):
+                for part in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
                     send(part)
     except VerificationFailed as failure:
         return Verdict().with_failure(failure)
     return Verdict()
+
+
+def _find_namespace_id(store: ScratchStore, path: str) -> str:
+    """Return the ID that a namespace has in the snapshot, or "". It differs if the namespace was created again."""
+    try:
+        return NamespaceStore(store.barrier).resolve(path.removesuffix("/"), "")[0].namespace.id
+    except NotFound:
+        return ""
 
 
 def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[ExportedPart]:

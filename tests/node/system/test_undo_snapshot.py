@@ -2,6 +2,7 @@
 
 import time
 
+import msgspec
 import pytest
 from support.kv_tools import create_token, dump_folder, get, put
 from support.raft_node import Body, running_raft_node
@@ -116,3 +117,21 @@ async def test_it_needs_sudo_and_the_policies_of_each_secret(node):
     rules |= {"sys/undo/snapshot": "update sudo", "secret/data/team/removed": "deny"}
     assert "removed" not in repr(await undo(node, archive, token=await create_token(node, rules)))
     assert (await get(node, "secret/team/removed"), await get(node, "secret/team/trimmed")) == (None, "trimmed")
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+async def test_a_root_operator_restores_the_secrets_of_a_tenant(node, is_recreated):
+    async def create_tenant():
+        await node.ask("update", "sys/namespaces/a")
+        await node.ask("update", "a/sys/mounts/secret", type="kv-v2")
+
+    await create_tenant()
+    await node.ask("update", "a/secret/data/team/same", data={"value": "tenant"})
+    archive, in_root = await save_snapshot(node), await get(node, "secret/team/same")
+    await node.ask("delete", "sys/namespaces/a" if is_recreated else "a/secret/metadata/team/same")
+    if is_recreated:
+        await create_tenant()
+    result = await undo(node, archive, "a/secret/team/")
+    assert [change["path"] for change in result["changes"]] == ["secret/team/same"]
+    assert b"tenant" in msgspec.json.encode((await node.ask("read", "a/secret/data/team/same")).data)
+    assert await get(node, "secret/team/same") == in_root

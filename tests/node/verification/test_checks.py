@@ -11,8 +11,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support.raft_node import RaftNode
-from support.sample_snapshot import MARKER, SEAL_KEY, create_sample, save_snapshot
+from support.namespaces import create_namespaces
+from support.raft_node import RaftNode, running_raft_node
+from support.sample_snapshot import MARKER, SEAL_KEY, SampleSnapshot, create_sample, create_static_seal, save_snapshot
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
@@ -255,3 +256,21 @@ def test_a_released_snapshot_with_every_engine_boots_without_a_connection(verify
     assert (verdict.result, verdict.error, verdict.secrets) == ("good", "", 123)
     assert verdict.booted_mounts == verdict.mounts - 1  # all but sys/
     assert verdict.boot_reads > 60
+
+
+@pytest.mark.integration
+def test_the_data_of_tenants_is_checked_and_booted(verify, tmp_path):
+    async def create():
+        async with running_raft_node(tmp_path / "node", seal=create_static_seal()) as node:
+            await create_namespaces(node, "a", "a/c")
+            await node.ask("update", "a/c/sys/mounts/kv", type="kv-v2")
+            await node.ask("update", "a/c/sys/policies/acl/tenant", policy='path "a" { capabilities = ["read"] }')
+            await node.ask("update", "a/c/kv/data/x", data={"password": MARKER})
+            return SampleSnapshot(await save_snapshot(node), node.store.barrier.keys.root_key())
+
+    tenants = asyncio.run(create())
+    good = verify(tenants.archive, "-boot")
+    assert (good.result, good.secrets, good.versions, good.mounts, good.booted_mounts) == ("good", 1, 1, 13, 10)
+    assert verify(tenants.rewrite(lambda editor: editor.delete("/versions/"))).reason == "missing_data"
+    corrupt = tenants.rewrite(lambda editor: editor.replace_value("/tenant", b"\xc1"))
+    assert verify(corrupt, "-boot").reason == "boot_failed"

@@ -5,7 +5,7 @@ import os
 from typing import Any, Final
 
 from strongroom_client.errors import ClientError
-from strongroom_client.sync_client import DryRun, iter_chunks
+from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_move import format_count
 from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
@@ -69,6 +69,10 @@ def _send_request(context: Context, fields: dict[str, Any], progress: ProgressLi
         response = context.call(_FAILED, "PUT", "sys/undo", fields)
         return response.data(), response.json().get("warnings") or []
     query = {name: "true" if value is True else value for name, value in fields.items() if value}
+    client = context.create_client()
+    if (namespace := client.settings.namespace.strip("/")) not in {"", "root"}:  # only root accepts a snapshot
+        query["path"] = f"{namespace}/{fields['path'].removeprefix('/')}"
+        client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry=client.is_dry)
     try:
         with open(path, "rb") as file:  # noqa: PTH123
             size = os.fstat(file.fileno()).st_size
@@ -77,7 +81,6 @@ def _send_request(context: Context, fields: dict[str, Any], progress: ProgressLi
                 progress.show_bar("Sending" if sent < size else "Sent, the server is reading", sent / max(size, 1))
 
             upload: Any = CountingReader(file, show_sent)
-            client = context.create_client()
             with client.open(
                 "PUT", "sys/undo/snapshot", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
             ) as reply:

@@ -45,6 +45,7 @@ class ExportQuery(Struct, frozen=True):
     mount_uuid: str
     mount_path: str
     name: str
+    namespace_path: str = ""
 
 
 class VerifierTask(Struct, frozen=True):
