@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
@@ -69,10 +70,22 @@ class Session:
         self.clock: Clock = clock or SystemClock()
         self.mounts = MountCache(self)
         self.transport = Transport(settings)
-        self._endpoints = [Endpoint(settings._replace(address=address)) for address in addresses or [settings.address]]
+        self._addresses = addresses or [settings.address]
+        self._endpoints = self._create_endpoints()
         self._slots = asyncio.Semaphore(connections_max)
         if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
             self.transport.load_tls()  # report a bad file now, not at the first request
+
+    def _create_endpoints(self) -> list[Endpoint]:
+        return [Endpoint(self.settings._replace(address=address)) for address in self._addresses]
+
+    def with_namespace(self, namespace: str) -> "Session":
+        """Return a session for another namespace that shares this one's connections and token. Do not close it."""
+        session = copy.copy(self)
+        session.settings = self.settings._replace(namespace=namespace)
+        session.mounts = MountCache(session)
+        session._endpoints = session._create_endpoints()  # noqa: SLF001 -- a copy
+        return session
 
     async def close(self) -> None:
         """Close the idle connections."""

@@ -44,11 +44,13 @@ def wait_for(condition: Callable[[], object], explain: Callable[[], object] = st
 class Application:
     """An AppRole with its own secrets below `<kv>/<name>/` and its own mounts below `<name>/`, and a directory."""
 
-    def __init__(self, address: str, root_token: str, directory: Path, *, kv="secret", ca_cert="", **role: Any) -> None:
+    def __init__(
+        self, address: str, root_token: str, directory: Path, *, kv="secret", ca_cert="", namespace="", **role: Any
+    ) -> None:
         self.address, self.directory, self.ca_cert = address, directory, ca_cert
         self.name = f"app{secrets.token_hex(4)}"
         self.kv, self.root_token = kv, root_token
-        self.root = SyncClient(Settings(address, ca_cert=ca_cert), root_token)
+        self.root = SyncClient(Settings(address, ca_cert=ca_cert, namespace=namespace), root_token)
         self.role_path = f"auth/{self.name}/role/app"
         directory.mkdir(parents=True, exist_ok=True)
         self.set_policy('["create", "read", "update", "list"]')

@@ -141,8 +141,8 @@ class LeaseCache:
         entry.cleanup.callback(self._jobs.start(partial(self._renew, entry)))
         if record.token:
             self._tokens.add(record.token)
-        elif record.namespace == self._session.settings.namespace.strip("/"):
-            watcher = entry.cleanup.enter_context(self._watchers.acquire(record.owner))
+        else:
+            watcher = entry.cleanup.enter_context(self._watchers.acquire(record.owner, record.namespace))
             subscription = watcher.watch_lease(record.lease_id, on_change=partial(self._remove, [record]))
             entry.cleanup.enter_context(subscription)
         self.changed.set()

@@ -61,8 +61,9 @@ class ProxyRequest:
 
     @property
     def namespace(self) -> str:
-        """The namespace in the header, without surrounding slashes."""
-        return self.get_header(NAMESPACE_HEADER).strip("/")
+        """The namespace in the header, without surrounding slashes; empty for root."""
+        namespace = self.get_header(NAMESPACE_HEADER).strip("/")
+        return "" if namespace == "root" else namespace
 
     @property
     def is_read(self) -> bool:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from strongroom_client.errors import ResponseInvalid
@@ -30,9 +30,17 @@ _BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
 """A batch token expires without a write, so the server would not end its watch in time."""
 
 _ACCESS_CHANGE: Final = re.compile(
-    r"/(sys/(polic|mounts|auth|remount|seal|storage|(leases/)?revoke)|identity/(entity|group)|auth/token/revoke)"
+    r"/(sys/(polic|namespaces|mounts|auth|remount|seal|storage|(leases/)?revoke)|identity/(entity|group)|auth/token/revoke)"
 )
 """Writes that can change any token's access to any secret."""
+
+
+class _Name(NamedTuple):
+    """What identifies an entry. `namespace` is the header's; `path` may lead further down."""
+
+    token: str
+    namespace: str
+    path: str
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -58,17 +66,19 @@ class _Entry:
 
 
 class StaticSecretCache:
-    """Entries by token and path. `age_seconds_max` bounds the effect of a permission that expires without a write."""
+    """Entries by token, namespace and path.
+
+    `age_seconds_max` bounds the effect of a permission that expires without a write.
+    """
 
     def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
         self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
-        self._namespace = session.settings.namespace.strip("/")
-        self._entries: dict[tuple[str, str], _Entry] = {}
+        self._entries: dict[_Name, _Entry] = {}
         """Least recently used first."""
 
     def look_up(self, request: ProxyRequest) -> Response | None:
         """Return the response that this token got before, if the server is watching the secret for it right now."""
-        name = (request.token, request.api_path)
+        name = _Name(request.token, request.namespace, request.api_path)
         entry = self._entries.get(name)
         if entry is None or entry.response is None or entry.key != request.compute_key(_CLIENT_HEADERS):
             return None
@@ -82,7 +92,7 @@ class StaticSecretCache:
         """Forward a request, and cache the response if it is a KV secret whose index was known before the read."""
         if not self._is_candidate(request):
             return await forward()
-        name = (request.token, request.api_path)
+        name = _Name(request.token, request.namespace, request.api_path)
         if (entry := self._entries.get(name)) is None:
             # Only a response shows that the path is a KV secret, so the first read is repeated once it is watched.
             response = await forward()
@@ -106,17 +116,19 @@ class StaticSecretCache:
     def invalidate_after_write(self, request: ProxyRequest) -> None:
         """Drop what a write may have changed, so that a client reads its own writes before the watch reports them."""
         affects_all = _ACCESS_CHANGE.search(request.path) is not None
-        mount = request.api_path.partition("/")[0]
-        for (_, path), entry in self._entries.items():
-            if affects_all or path.partition("/")[0] == mount:
+        written = _build_mount_prefix(request.namespace, request.api_path)
+        for name, entry in self._entries.items():
+            cached = _build_mount_prefix(name.namespace, name.path)
+            if affects_all or cached.startswith(written) or written.startswith(cached):
                 entry.invalidate()
 
     def evict(self, eviction: Eviction) -> None:
         """Evict the selected entries, and close their watches."""
-        for token, path in list(self._entries):
-            is_path_selected = eviction.namespace == self._namespace and f"/v1/{path}".startswith(eviction.value)
+        for name in list(self._entries):
+            token, namespace, path = name
+            is_path_selected = eviction.namespace == namespace and f"/v1/{path}".startswith(eviction.value)
             if {"all": True, "request_path": is_path_selected, "token": token == eviction.value}.get(eviction.kind):
-                self._remove((token, path))
+                self._remove(name)
 
     def evict_unused(self) -> None:
         """Close the watches of secrets that have not been read again since their response became too old."""
@@ -131,15 +143,14 @@ class StaticSecretCache:
             and request.path.startswith("/v1/")
             and not (request.query or request.body or request.is_wrapped)
             and unquote(request.target.removesuffix("?")) == request.path
-            and request.namespace == self._namespace
             and bool(request.token)
             and not request.token.startswith(_BATCH_TOKEN_PREFIXES)
         )
 
-    def _watch(self, name: tuple[str, str]) -> _Entry:
-        token, path = name
+    def _watch(self, name: _Name) -> _Entry:
+        token, namespace, path = name
         entry = self._entries[name] = _Entry(fetched_at=self._clock.monotonic())
-        watcher = entry.cleanup.enter_context(self._watchers.acquire(token))
+        watcher = entry.cleanup.enter_context(self._watchers.acquire(token, namespace))
         entry.subscription = entry.cleanup.enter_context(watcher.watch_path(path, on_change=entry.handle_change))
         self._enforce_limits()
         return entry
@@ -151,10 +162,15 @@ class StaticSecretCache:
             size -= 0 if entry.response is None else len(entry.response.body)
             self._remove(name)
 
-    def _remove(self, name: tuple[str, str]) -> None:
+    def _remove(self, name: _Name) -> None:
         entry = self._entries.pop(name)
         entry.handle_change()
         entry.cleanup.close()
+
+
+def _build_mount_prefix(namespace: str, path: str) -> str:
+    """Return a namespace and a path's first segment, which starts either a mount's path or a child namespace's."""
+    return f"{namespace}/{path.partition('/')[0]}/".removeprefix("/")
 
 
 def _is_static_secret(response: Response) -> bool:

@@ -1,6 +1,5 @@
-"""One `sys/watch` client for each token that has something in a cache."""
+"""One `sys/watch` client for each token and namespace that has something in a cache."""
 
-import copy
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -33,23 +32,23 @@ class TokenWatchers:
         self.on_invalid_token: Callable[[str], None] = lambda _: None
         """Called with a token that was revoked or has expired."""
         self._session, self._jobs = session, jobs
-        self._watchers: dict[str, _SharedWatcher] = {}
+        self._watchers: dict[tuple[str, str], _SharedWatcher] = {}
 
     @contextmanager
-    def acquire(self, token: str) -> Iterator[Watcher]:
-        """Yield the token's watcher, which runs for as long as it has a user."""
-        if (shared := self._watchers.get(token)) is None:
-            session = copy.copy(self._session)  # shares the connections
-            session.tokens = _ClientToken(self, token, session.settings.namespace)
+    def acquire(self, token: str, namespace: str) -> Iterator[Watcher]:
+        """Yield the token's watcher in a namespace, which runs for as long as it has a user."""
+        if (shared := self._watchers.get((token, namespace))) is None:
+            session = self._session.with_namespace(namespace)
+            session.tokens = _ClientToken(self, token, namespace)
             watcher = Watcher(session, on_error=log_retry)
-            shared = self._watchers[token] = _SharedWatcher(watcher, self._jobs.start(watcher.run))
+            shared = self._watchers[token, namespace] = _SharedWatcher(watcher, self._jobs.start(watcher.run))
         shared.users += 1
         try:
             yield shared.watcher
         finally:
             shared.users -= 1
             if not shared.users:
-                self._watchers.pop(token).cancel()
+                self._watchers.pop((token, namespace)).cancel()
 
     async def check_token(self, token: str, namespace: str) -> None:
         """Look up a token that got a 403, and call `on_invalid_token` if it is no longer valid."""
