@@ -94,7 +94,6 @@ class Permission:
         self.page_limit = 0
 
     def is_constrained(self, operation: Operation) -> bool:
-        """Return whether the decision on an operation depends on its parameters or wrapping."""
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
         if self.min_wrapping_ttl or self.max_wrapping_ttl:
             return True
