@@ -71,14 +71,23 @@ class _Move:
         self.items: list[_Item] = []
         self.size = MoveSize()
         self.version_count = self.copied_count = 0
+        self._is_root = caller.acl.is_root
         self._now = source.engine.now()
 
     def scan(self, after: str) -> Iterator[None]:
-        """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all."""
+        """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
+
+        Hidden secrets have a pass of their own, before the first batch and in the last one. If their error competed
+        with those of other secrets, a caller could find a hidden name by bisection of the sort order.
+        """
+        if not after:
+            yield from self._require_all_visible()
         limit, size, is_full = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
+            if not self.authorizer.is_visible(name):
+                continue
             item = self._check_secret(target_view, name, source_view.get(METADATA + name))
             if item is None:
                 continue
@@ -95,6 +104,13 @@ class _Move:
                 self.items.append(item)
             elif after:
                 return
+        if after:
+            yield from self._require_all_visible()
+
+    def _require_all_visible(self) -> Iterator[None]:
+        for name in () if self._is_root else self.source.iter_names():
+            yield
+            self.authorizer.require_visible(name)
 
     def _check_secret(self, target: StorageView | Transaction, name: str, packed: bytes | None) -> _Item | None:
         """Authorize and check one secret. Return None if it is gone, or if an interrupted run has copied it."""

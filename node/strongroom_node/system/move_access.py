@@ -29,17 +29,25 @@ class MoveAuthorizer:
         if self._source.is_folder:
             self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))
         else:
+            self.require_visible(self._source.name)
             self.require(self._source.name, self._target.name, has_deleted=False)
 
+    def is_visible(self, name: str) -> bool:
+        """Return whether the caller may see a secret of the source."""
+        return self._filter.check(name) is not Visibility.HIDDEN
+
+    def require_visible(self, name: str) -> None:
+        """Check that the caller may see a secret of the source. The error does not name a secret of a folder."""
+        if not self.is_visible(name):
+            subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
+            raise self._caller.deny(f"the token may not list or read {subject}")
+
     def require(self, name: str, target_name: str, *, has_deleted: bool) -> None:
-        """Check one secret. `has_deleted` says whether it has versions that could be undeleted."""
+        """Check one visible secret. `has_deleted` says whether it has versions that could be undeleted."""
         caller, source, target = self._caller, self._source, self._target
         folder = name[: name.rfind("/") + 1]
         if caller.acl.is_root or (folder == self._allowed_folder and not has_deleted):
             return
-        if self._filter.check(name) is Visibility.HIDDEN:
-            subject = f"every secret below {source.path}" if source.is_folder else source.path
-            raise caller.deny(f"the token may not list or read {subject}")
         if self._is_copy:
             caller.require(Operation.READ, source.build_api_path("data", name))
         else:

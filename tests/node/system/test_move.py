@@ -233,3 +233,23 @@ async def test_no_concurrent_write_is_lost(node, team, path, delay):
         assert path != "secret/team/db"
     holder = source if isinstance(result, RequestError) else target
     assert (holder["sub/api"], holder["empty"], 12 in holder["db"][1]) == (team["sub/api"], team["empty"], True)
+
+
+@pytest.mark.parametrize("guess", ["a", "z"])
+async def test_the_error_does_not_tell_where_a_hidden_name_sorts(node, team, guess):
+    await put(node, "secret/team/sub/m/private", "hidden")
+    await put(node, f"secret/team/sub/{guess}/x", "probe")
+    await put(node, f"secret/shop/sub/{guess}/x", "taken")
+    rules = MOVER | {"secret/metadata/team/sub/+/private": "deny"}
+    assert "every secret below" in await reject(node, PermissionDenied, token=await create_token(node, rules))
+
+
+@pytest.mark.parametrize("guess", ["a", "z"])
+async def test_a_cursor_does_not_tell_where_a_hidden_name_sorts(node, team, small_limits, guess):
+    token = await create_token(node, MOVER | {"secret/metadata/team/e/+/private": "deny"})
+    cursor = (await move(node, token=token, batched=True))["next"]
+    for name in ("m/private", f"{guess}/x", f"{guess}/y"):
+        await put(node, f"secret/team/e/{name}", 1)
+    for _ in range(3):  # the two probes, and "empty"
+        cursor = (await move(node, token=token, batched=True, after=cursor))["next"]
+    assert "every secret below" in await reject(node, PermissionDenied, token=token, batched=True, after=cursor)
