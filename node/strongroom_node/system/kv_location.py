@@ -8,6 +8,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount, list_secret_names
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import finish_upgrade
+from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
@@ -73,6 +74,14 @@ class KVCaller:
         """Return whether the policies allow an operation. A write is checked as one that has only `data`."""
         is_data_write = operation in {Operation.CREATE, Operation.UPDATE}
         return self.acl.check(operation, path, _WRITE_BODY if is_data_write else None).allowed
+
+    def is_version_withheld(self, path: str, number: int) -> bool:
+        """Return whether the caller may read a path, but a constraint on the `version` parameter excludes a version."""
+        permission = self.acl.find_permission(Operation.READ, path)
+        if permission is None or not permission.bits & capability.REQUIRED[Operation.READ]:
+            return False
+        wrap_ttl = permission.min_wrapping_ttl or permission.max_wrapping_ttl
+        return not self.acl.check(Operation.READ, path, {"version": str(number)}, wrap_ttl, bool(wrap_ttl)).allowed
 
     def require(self, operation: Operation, path: str) -> None:
         """Raise PermissionDenied, naming the path, unless the policies allow an operation."""

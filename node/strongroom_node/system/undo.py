@@ -132,6 +132,8 @@ class FolderUndo:
         undo = self._undoer.plan(self._location.engine.view, name)
         if undo.plan == NO_CHANGE or self._add_denial(name, self._list_accesses(undo)):
             return
+        if undo.plan.step is Step.ROLL_BACK and self._add_version_denial(name, undo.plan.version):
+            return
         size = 0 if undo.plan.problem else self._undoer.measure(undo)
         if problem := undo.plan.problem or (Problem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
             self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
@@ -162,6 +164,15 @@ class FolderUndo:
             path = self._location.build_api_path(prefix, name)
             if not self._caller.is_allowed(operation, path):
                 self._add_problem(name, Problem.DENIED, f'the token lacks "{operation}" on {path}')
+                return True
+        return False
+
+    def _add_version_denial(self, name: str, number: int) -> bool:
+        """Add a problem if the caller may not read a version, but could once it is the latest. Return whether so."""
+        for prefix in ("data", "subkeys"):
+            path = self._location.build_api_path(prefix, name)
+            if self._caller.is_version_withheld(path, number):
+                self._add_problem(name, Problem.DENIED, f"the token may read {path}, but not its version {number}")
                 return True
         return False
 

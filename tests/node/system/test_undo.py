@@ -278,3 +278,15 @@ async def test_undo_restores_the_values_of_random_times_after_random_changes(nod
     assert restored_count > 250, "most of the 500 cases compare a value"
     assert reasons == {"destroyed", "trimmed", "path_reused"}
     assert actions >= {"roll_back", "undelete", "delete"}
+
+
+@pytest.mark.parametrize("prefix", ["data", "subkeys"])
+@pytest.mark.parametrize("wrapping", ["", 'min_wrapping_ttl = "1m"'])
+async def test_a_roll_back_does_not_reveal_a_version_that_the_caller_may_not_read(node, prefix, wrapping):
+    await put(node, "secret/team/db", "old")
+    before = mark(node)
+    await put(node, "secret/team/db", "new")
+    latest_only = f'capabilities = ["read", "update"] denied_parameters = {{ "version" = [] }} {wrapping}'
+    token = await create_token(node, OPERATOR, f'path "secret/{prefix}/team/db" {{ {latest_only} }}')
+    assert summarize(await undo(node, before, token=token, partial=True)) == ({}, {"db": "denied"})
+    assert await get(node, "secret/team/db") == "new"
