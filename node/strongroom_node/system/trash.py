@@ -73,6 +73,10 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
     entry = _select_entry(engine, request)
     if not caller.acl.check(Operation.UPDATE, mount_path, {"type": entry.mount.type}).allowed:
         raise caller.deny(f'the token lacks "update" on {mount_path}')
+    if target != entry.mount.path:  # the new path decides which policies apply to the data
+        decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
+        if not (decision.allowed and decision.sudo):
+            raise caller.deny('a restore at another path needs "update" and "sudo" on sys/remount')
     parts.mounts.check_free(target)
     if not request.get("dry_run"):
         await parts.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
@@ -114,6 +118,7 @@ PATHS: Final = (
         sudo=True,
         in_namespaces=True,
         help="Restore a disabled secrets engine, or erase it now.",
-        description="A restore also needs `update` on the target's path below sys/mounts. Leases stay revoked.",
+        description="A restore also needs `update` on the target's path below sys/mounts, and at another path the "
+        "right to remount. Leases stay revoked.",
     ),
 )

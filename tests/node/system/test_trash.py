@@ -152,3 +152,17 @@ async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_wind
     node.time += 10
     await node.core.periodic.run_hooks()
     assert list_records(node, "secret/") == []
+
+
+async def test_a_restore_at_another_path_needs_the_right_to_remount(node):
+    """Otherwise the caller would choose which policies apply to the data."""
+    await disable(node)
+    rules = {f"{TRASH}/secret": "update sudo", "sys/mounts/mine": "update"}
+    elsewhere = (
+        'path "sys/remount" { capabilities = ["update", "sudo"] allowed_parameters = { from = [] to = ["x*"] } }'
+    )
+    for token in (await create_token(node, rules), await create_token(node, rules, elsewhere)):
+        assert "sys/remount" in (await node.refusal("update", f"{TRASH}/secret", token, to="mine")).messages[0]
+    token = await create_token(node, rules | {"sys/remount": "update sudo"})
+    await node.ask("update", f"{TRASH}/secret", token, to="mine")
+    assert await get(node, "mine/api") == "key"
