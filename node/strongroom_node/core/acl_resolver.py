@@ -41,6 +41,8 @@ class ACLResolver:
         if not entry.entity_id:
             return ()
         entity = self._identity.resolve(entry.entity_id)
+        if entry.creation_time < entity.tokens_valid_from and entry.entity_id not in entity.merged_ids:
+            return None
         return entity.policies if entity.is_active else None
 
     def get_token_store(self, entry: TokenEntry) -> TokenStore:  # noqa: ARG002 -- the subclass needs it

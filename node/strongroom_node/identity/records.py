@@ -26,7 +26,10 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One caller across all auth methods. An entity has at most one alias per mount."""
+    """One caller across all auth methods. An entity has at most one alias per mount.
+
+    An imported entity may have the ID of a deleted one, whose tokens are older than `created`.
+    """
 
     id: str
     name: str
@@ -37,6 +40,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     updated: int = 0
     merged: tuple[str, ...] = ()
     aliases: tuple[Alias, ...] = ()
+    is_imported: bool = False
 
     def get_alias(self, accessor: str) -> Alias | None:
         """Return the entity's alias on a mount, or None."""

@@ -16,7 +16,7 @@ from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names import lower_case
-from strongroom_node.sdk.timestamps import micros
+from strongroom_node.sdk.timestamps import MICROSECONDS, micros
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -37,6 +37,8 @@ class ResolvedEntity:
     policies: tuple[str, ...] = ()
     context: IdentityContext | None = None
     merged_ids: tuple[str, ...] = ()
+    tokens_valid_from: int = 0
+    """Unix seconds. An older token with the entity's own ID belongs to a deleted entity that had this ID."""
 
 
 _UNKNOWN_ENTITY: Final = ResolvedEntity(is_active=False)
@@ -369,7 +371,8 @@ class IdentityStore:
             ),
             groups=tuple(map(_build_group_context, entity_groups)),
         )
-        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged)
+        tokens_valid_from = entity.created // MICROSECONDS if entity.is_imported else 0
+        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged, tokens_valid_from)
 
 
 def list_guest_group_ids(view: StorageView, guest: ResolvedEntity) -> list[str]:

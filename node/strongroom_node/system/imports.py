@@ -39,14 +39,18 @@ _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
 async def _authorize(
     parts: Components, request: Request, operation: Operation, path: str, *, sudo: bool = False
 ) -> None:
-    """Raise PolicyDenied unless the caller could send this operation to the path itself."""
+    """Raise PolicyDenied unless the caller could send this operation to the path itself, with any parameters.
+
+    An import's body differs from the ordinary one, so a rule's constraints cannot be applied to it.
+    """
     if request.auth is None:
         raise PermissionDenied
     acl = await parts.acl_resolver.load_acl(request.auth, request.identity_policies)
     if (spelling := parts.router.find_spelling(path)) is not None:
         acl, path = acl.with_spelling(spelling), spelling.one(path)
-    decision = acl.check(operation, path, request.data if operation is not Operation.READ else {})
-    if not decision.allowed or (sudo and not decision.sudo):
+    decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
+    is_constrained = permission is not None and permission.is_constrained(operation)
+    if not decision.allowed or is_constrained or (sudo and not decision.sudo):
         raise deny_request(request)
 
 
@@ -88,7 +92,7 @@ async def import_secret(engine: "SystemEngine", request: Request) -> None:
         raise BadRequest("the path is not in a KV version 2 mount")
     mount, name, cas = route.mount.path, path[len(route.mount.path) :], request.get("cas", "")
     await _authorize(parts, request, Operation.READ, f"{mount}metadata/{name}")
-    for prefix in ("data", "metadata", "destroy") if cas else ("data", "metadata"):
+    for prefix in ("data", "metadata", "delete", "undelete", "destroy") if cas else ("data", "metadata"):
         await _authorize(parts, request, Operation.UPDATE if cas else Operation.CREATE, f"{mount}{prefix}/{name}")
     if not name or name.endswith("/"):
         raise BadRequest("cannot write to a path ending in '/'")
@@ -162,6 +166,7 @@ PATHS: Final = (
     ),
     Path(
         "import/fields/{path+}",
+        opaque=True,
         fields={"path": Text("Path of a role or a configuration.")},
         read=read_fields,
         sudo=True,
@@ -171,6 +176,7 @@ PATHS: Final = (
     ),
     Path(
         "import/secret/{path+}",
+        opaque=True,
         fields={
             "path": Text("Mount and name of the secret, such as secret/team/db."),
             "history": Map("The metadata and all versions.", secret=True, max_length=OBJECT_BYTES_MAX),
@@ -183,6 +189,7 @@ PATHS: Final = (
     ),
     Path(
         "import/transit-key/{path+}",
+        opaque=True,
         fields={
             "path": Text("Mount and name of the key, such as transit/orders."),
             "key": Map("The key's settings and exported versions.", secret=True, max_length=OBJECT_BYTES_MAX),

@@ -183,3 +183,44 @@ async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprin
     assert "not in a KV version 2 mount" in str(await node.refusal("update", f"a/{PATH}", history=HISTORY))
     keys = {(await node.ask("read", f"{prefix}sys/import")).data["fingerprint_key"] for prefix in ("", "a/")}
     assert len(keys) == 2
+
+
+@pytest.mark.parametrize("prefix", ["delete", "undelete", "destroy"])
+async def test_a_replacement_needs_the_capabilities_for_every_change_of_a_version(node, prefix):
+    await node.ask("update", PATH, history=HISTORY)
+    await node.ask("delete", "secret/data/app")
+    await node.policy("most", f'path "*" {ALL} path "secret/{prefix}/*" {{ capabilities = ["deny"] }}')
+    undeleted, token = build_history({"created": 3_000_000}, {"created": 4_000_001}), await node.token("most")
+    error = await node.refusal("update", PATH, token, history=undeleted, cas=await read_digest(node))
+    assert isinstance(error, PermissionDenied)
+
+
+@pytest.mark.parametrize(
+    ("ordinary", "denied"),
+    [("identity/entity", 'policies = ["admin"]'), ("identity/entity-alias", 'mount_accessor = ["auth_userpass_1"]')],
+)
+async def test_an_import_does_not_bypass_parameter_constraints(node, ordinary, denied):
+    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    constrained = f'path "{ordinary}" {{ capabilities = ["update"] denied_parameters = {{ {denied} }} }}'
+    await node.policy("most", f'path "*" {ALL} {constrained}')
+    fields = {"policies": "a,admin", "aliases": [{"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}]}
+    error = await node.refusal("update", f"sys/import/entity/{FIRST}", await node.token("most"), name="a", **fields)
+    assert isinstance(error, PermissionDenied)
+
+
+async def test_importing_a_deleted_entity_again_does_not_revive_its_tokens(node):
+    await node.ask("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
+    await node.ask("update", "auth/a/users/ann", password="password")
+    entity = {"name": "ann", "aliases": [{"id": ALIAS, "name": "ann", "mount_accessor": "auth_userpass_1"}]}
+
+    async def import_and_log_in():
+        node.time += 1.5
+        await node.ask("update", f"sys/import/entity/{FIRST}", **entity)
+        return (await node.ask("update", "auth/a/login/ann", "", password="password")).auth.client_token
+
+    old = await import_and_log_in()
+    await node.ask("delete", f"identity/entity/id/{FIRST}")
+    new = await import_and_log_in()
+    await import_and_log_in()
+    assert isinstance(await node.refusal("read", "auth/token/lookup-self", old), PermissionDenied)
+    assert (await node.ask("read", "auth/token/lookup-self", new)).data["entity_id"] == FIRST

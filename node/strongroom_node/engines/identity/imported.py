@@ -93,7 +93,7 @@ async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
         if tx.get(keys.ENTITY_MERGED + entity_id) is not None:
             raise BadRequest("the entity with this ID was merged into another")
         before = entities.get(tx, entity_id)
-        base = before or Entity(id=entity_id, name="", created=now)
+        base = before or Entity(id=entity_id, name="", created=now, is_imported=True)
         aliases = _build_aliases(engine, tx, fields, keys.ALIAS, base.get_alias)
         disabled = fields.get("disabled", False)
         entities.put(tx, before, msgspec.structs.replace(base, **changes, aliases=aliases, disabled=disabled))
