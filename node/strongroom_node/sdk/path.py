@@ -121,7 +121,8 @@ class Path:
     side_effects: bool = False
     in_namespaces: bool = False
     opaque: bool = False
-    """Whether the URL captures are server-generated or private to a token. Usage counters do not record them."""
+    """Whether usage counters omit the URL captures: they are server-generated, private to a token, or a path in another
+    mount, whose own policies decide who may see it."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

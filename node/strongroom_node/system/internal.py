@@ -126,6 +126,7 @@ PATHS = allow_in_namespaces(
         fields={"path": Text("A path inside the mount.")},
         read=read_ui_mount,
         any_token=True,
+        opaque=True,
         help="Find the mount of a path.",
     ),
     Path("internal/ui/resultant-acl", read=read_resultant_acl, help="Show the rules a token's policies come to."),

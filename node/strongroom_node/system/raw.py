@@ -100,6 +100,7 @@ PATHS = (
     Path("raw", fields=_QUERY, read=read_entry, list=list_keys, sudo=True, help="Entries of the barrier."),
     Path(
         "raw/{path+}",
+        opaque=True,
         fields=_FIELDS,
         read=read_entry,
         update=write_entry,

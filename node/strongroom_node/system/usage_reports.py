@@ -193,7 +193,8 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current)
         written = 0 if version is None else version.created // MICROSECONDS
-        if last_read >= cutoff or written >= query.since:
+        arrived = 0 if secret is None else secret.arrived // MICROSECONDS  # its earlier reads are not known
+        if last_read >= cutoff or max(written, arrived) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(written), "last_read": last_read_day}

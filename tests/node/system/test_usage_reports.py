@@ -142,3 +142,41 @@ async def test_reports_need_sudo_and_usage_tracking(name):
             await report(node, name, await node.token("reader"))
         with pytest.raises(BadRequest, match="disable_usage_tracking"):
             await report(node, name)
+
+
+@pytest.mark.parametrize(
+    ("operation", "prefix"),
+    [
+        ("read", "sys/import/fields"),
+        ("update", "sys/import/secret"),
+        ("update", "sys/import/transit-key"),
+    ],
+)
+async def test_a_system_path_that_contains_another_path_does_not_reveal_it(node, operation, prefix):
+    await node.policy("nothing", rule("x", "read"))
+    assert not await send(node, operation, f"{prefix}/secret/hr/marked", await node.token("nothing"))
+    operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))
+    denials = (await report(node, "denials", operator)).data["denials"]
+    assert [one["path"] for one in denials] == [f"{prefix}/*"]
+
+
+async def test_the_mount_lookups_of_the_cli_do_not_confirm_a_hidden_name(node):
+    path = "sys/internal/ui/mounts/secret/hr/marked"
+    await node.ask("read", path)
+    operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))
+    assert (await node.ask("update", "sys/who", operator, path=path, operation="read")).data["callers"] == []
+
+
+async def test_a_secret_is_not_stale_before_it_has_had_its_path_for_the_period(node):
+    await write_secrets(node, "moved", "copied")
+    await pass_time(node, 100 * DAY)
+    for name in ("moved", "copied"):
+        await node.ask("read", f"secret/data/{name}")
+        await node.ask("update", "sys/move", **{"from": f"secret/{name}"}, to="secret/new/", copy=name == "copied")
+    history = {"created": 1, "updated": 1, "current": 1, "versions": [{"created": 1, "data": "{}"}]}
+    await node.ask("update", "sys/import/secret/secret/new/imported", history=history)
+    await pass_time(node, 10 * DAY)
+    assert await list_stale(node, days=30) == {}
+    assert set(await list_stale(node, days=5, path="secret/new/")) == {
+        f"secret/new/{name}" for name in ("moved", "copied", "imported")
+    }

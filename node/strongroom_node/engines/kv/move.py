@@ -1,6 +1,7 @@
 """Move or copy KV v2 secrets with all their versions, within a mount or between two."""
 
 from dataclasses import dataclass
+from typing import Final
 
 import msgspec
 
@@ -8,6 +9,9 @@ from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
 from strongroom_storage.transaction import Transaction
+
+_RECORD_GROWTH_BYTES: Final = 16
+"""More than the time of arrival adds to a record."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +35,12 @@ class SecretMover:
     def measure(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:
         """Return the number of values that `transfer` would copy, and the most bytes that it adds to a transaction."""
         prefix_bytes = len(self.source.view.prefix) + len(self.target.view.prefix)
-        size = record_bytes + prefix_bytes + len((METADATA + name + METADATA + target_name).encode())
+        size = (
+            record_bytes
+            + _RECORD_GROWTH_BYTES
+            + prefix_bytes
+            + len((METADATA + name + METADATA + target_name).encode())
+        )
         if self.is_rename:
             return 0, size
         keys = list_data_keys(secret)
@@ -41,13 +50,14 @@ class SecretMover:
         self, source_tx: Transaction, target_tx: Transaction, name: str, target_name: str, secret: SecretMetadata
     ) -> None:
         """Move or copy one secret to a free name. The two transactions are one, on the view of each engine."""
+        now = self.target.now()
         if self.is_rename:
             store_secret(self.source, source_tx, name, None)
-            store_secret(self.target, target_tx, target_name, secret)
+            store_secret(self.target, target_tx, target_name, msgspec.structs.replace(secret, arrived=now))
             return
         numbers = secret.list_stored_versions()
         bodies = ((number, load_body(source_tx, name, secret, number)) for number in numbers)
-        copy = msgspec.structs.replace(secret, id=generate_secret_id())
+        copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived=now)
         store_secret(self.target, target_tx, target_name, copy, bodies=bodies)
         if not self.is_copy:
             store_secret(self.source, source_tx, name, None, erased_keys=[build_data_key(secret, n) for n in numbers])
@@ -55,4 +65,4 @@ class SecretMover:
 
 def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:
     """Return whether two records have the same history, down to each timestamp."""
-    return msgspec.structs.replace(copy, id=secret.id) == secret
+    return msgspec.structs.replace(copy, id=secret.id, arrived=secret.arrived) == secret

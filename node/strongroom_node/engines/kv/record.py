@@ -100,6 +100,8 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     updated_by: int = 0
     gaps: tuple[Gap, ...] = ()
     gaps_known_from: int = 0
+    arrived: int = 0
+    """When a move, a copy or an import put the secret at its path; 0 if it was created there."""
 
     @property
     def first_version(self) -> int:
