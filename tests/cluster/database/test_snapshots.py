@@ -38,8 +38,14 @@ async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: Database
     async def count(what: str) -> int:
         return (await harness.sql(f"SELECT count(*) FROM {{{what}}}"))[0][0]
 
+    async def write_more() -> int:
+        """Wait for a snapshot that is due, so that the writes cannot outrun compaction on a slow database."""
+        await until(lambda: not is_snapshot_due(leader.log.log_bytes, leader.backend.size_bytes(), 3 << 20))
+        await asyncio.sleep(0.02)
+        return await leader.log.propose(write("more", b"x" * (1 << 18)))
+
     while await count("log") > 9 or await count("states") != 1:
-        index = await leader.log.propose(write("more", b"x" * (1 << 18)))
+        index = await write_more()
     new = await harness.start("b", enters=False)
     assert new.applied_index >= index
     own = {key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED)}
@@ -50,7 +56,7 @@ async def test_the_log_stays_short_and_a_new_node_gets_a_state(harness: Database
     for number in range(30):
         index = await leader.log.propose(write("k9", b"%d" % number * (1 << 18)))
     while (await harness.sql("SELECT min(index) FROM {log}"))[0][0] < index - 15:
-        index = await leader.log.propose(write("more", b"x" * (1 << 18)))
+        index = await write_more()
     new = await harness.start("b", enters=False)
     await until(lambda: new.applied_index >= index)
     assert new.backend.get(b"k9") == leader.backend.get(b"k9")
