@@ -75,6 +75,11 @@ class TaskStore:
         task_tx.put("when/" + build_due_key(task.at, key), b"")
         self._index.notify_due(task.at)
 
+    def notify_if_scheduled(self, key: str) -> None:
+        """Announce a task's due time to the worker again."""
+        if (task := self.get(key)) is not None:
+            self._index.notify_due(task.at)
+
 
 class TaskRunner:
     """Runs due tasks through their engines. `now` returns Unix seconds."""
@@ -100,6 +105,12 @@ class TaskRunner:
         """Start the due tasks, and return the next due time, or None."""
         if self._now() < self._begins_at:
             return self._begins_at
+        with self._tasks.view.transaction() as tx:
+            has_unapplied = bool(tx.unapplied("when"))
+        next_at = await self._start_applied_tasks()
+        return self._now() if has_unapplied else next_at  # nothing else announces the end of that commit
+
+    async def _start_applied_tasks(self) -> float | None:
         after = ""
         while entries := self._tasks.view.walk("when", after, PAGE_SIZE):
             moved: dict[str, Task | None] = {}
@@ -175,3 +186,4 @@ class TaskRunner:
             if tx.get("task/" + key) == encode_task(task):
                 self._tasks.put(tx, key, after)
         await tx.commit()
+        self._tasks.notify_if_scheduled(key)  # the worker has skipped the task while it was running
