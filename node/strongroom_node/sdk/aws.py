@@ -1,12 +1,15 @@
-"""Signed calls to the AWS Query APIs: IAM, STS and EC2."""
+"""Signed calls to AWS: the Query APIs of IAM, STS and EC2, and JSON APIs such as Secrets Manager."""
 
 import asyncio
 import os
+import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from typing import Any, Final
 from urllib.parse import urlencode
 from xml.etree import ElementTree as ET
+
+import msgspec
 
 from strongroom_node.sdk import web
 from strongroom_node.sdk.aws_partitions import build_service_host, find_region_partition
@@ -116,6 +119,34 @@ class AWS:
 
     ask = call  # the released name
 
+    async def call_json(
+        self,
+        service: str,
+        url: str,
+        region: str,
+        action: str,
+        parameters: Mapping[str, object],
+        *,
+        client: web.WebClient,
+        tls: ssl.SSLContext | None = None,
+    ) -> dict[str, Any]:
+        """Sign and send one call of a JSON 1.1 API, without retries. Raises AWSErrorResponse or AWSUnavailable."""
+        url, body = endpoint_url(url), msgspec.json.encode(parameters)
+        protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{service}.{action}"}
+        headers = signed(self.keys, service, region, url, body, self._now(), protocol)
+        try:
+            response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body, tls=tls)
+        except web.WebFailed as error:
+            raise AWSUnavailable(f"AWS is unreachable: {error}") from error
+        try:
+            document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
+        except (msgspec.DecodeError, UnicodeError, RecursionError):
+            raise AWSUnavailable(f"AWS responded to {action} without JSON", status=response.status) from None
+        if response.status == 200:
+            return document
+        code = str(document.get("__type", "")).rpartition("#")[2].partition(":")[0]
+        raise _build_error(action, response.status, code, str(document.get("message") or document.get("Message") or ""))
+
 
 async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.Element]:
     """Return the members on every page of an IAM list call. IAM may truncate a list of any length."""
@@ -197,17 +228,17 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
     root = _parse_xml(response.body)
     if response.status == 200 and root is not None:
         return root
-    code = "" if root is None else root.findtext(".//{*}Code", "")
-    is_throttled = "Throttl" in code or code == "RequestLimitExceeded"  # the second is EC2's
-    if response.status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
-        message = f"AWS responded to {action} with status {response.status}"
-        raise AWSUnavailable(message, is_throttled=is_throttled, status=response.status)
-    raise AWSErrorResponse(action, code, "" if root is None else _extract_error_message(code, root))
+    code, reason = ("" if root is None else root.findtext(f".//{{*}}{name}", "") for name in ("Code", "Message"))
+    raise _build_error(action, response.status, code, reason)
 
 
-def _extract_error_message(code: str, root: ET.Element) -> str:
-    """Return the AWS error message, except for signature errors, which echo the request and its session token."""
-    return "" if "Signature" in code else root.findtext(".//{*}Message", "")[:REASON_CHARACTERS_MAX]
+def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
+    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # the second is EC2's
+    if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
+        message = f"AWS responded to {action} with status {status}"
+        return AWSUnavailable(message, is_throttled=is_throttled, status=status)
+    # The message of a signature error echoes the request and its session token.
+    return AWSErrorResponse(action, code, "" if "Signature" in code else reason[:REASON_CHARACTERS_MAX])
 
 
 def _parse_xml(body: bytes) -> ET.Element | None:
