@@ -10,6 +10,7 @@ from functools import cache
 
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
+from support.fake_azure_secrets import FakeSecrets, StoredSecret
 from support.fake_cloud import CloudResponse
 
 _OAEP_256 = padding.OAEP(padding.MGF1(SHA256()), SHA256(), None)
@@ -32,6 +33,8 @@ class KeyVault:
     keys: dict[str, dict[str, rsa.RSAPrivateKey]] = field(default_factory=dict)
     """The versions of each key, oldest first."""
     disabled_keys: set[str] = field(default_factory=set)
+    secrets: dict[str, StoredSecret] = field(default_factory=dict)
+    """By name in lower case, including the soft-deleted ones."""
 
     def allow(self, identity, *permissions):
         self.policies[identity.principal_id] = set(permissions)
@@ -50,6 +53,7 @@ class FakeKeyVaults:
         self._routes = [
             ("GET", "/keys/([^/]+)/?([^/]*)", self._get_key),
             ("POST", "/keys/([^/]+)/([^/]+)/(wrapkey|unwrapkey)", self._use_key),
+            *FakeSecrets(azure, self._authorize).routes,
         ]
 
     def add_vault(self, name, suffix="vault.azure.net"):

@@ -31,6 +31,7 @@ from strongroom_node.policy.store import PolicyStore
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sync import store as sync_store
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.ttl import TTLLimits
@@ -75,6 +76,7 @@ class Components:
     login_work: ThreadPool
     watchers: WatchRegistry
     usage: NamespaceUsage
+    sync: sync_store.SyncStore
     _node: NodeServices | None
 
     @property
@@ -145,6 +147,7 @@ def build_components(node: NodeServices, links: "NamespaceLinks") -> Components:
         login_work=node.login_work,
         watchers=node.watchers,
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
+        sync=services.sync,
         _node=node if namespace.is_root else None,
     )
 
@@ -159,6 +162,7 @@ def _build_engine_services(
     tokens: TokenStore,
 ) -> EngineServices:
     """Construct the services that a namespace's engines may use."""
+    tasks, sync_views = TaskStore(index), (scope.view(sync_store.PREFIX), node.barrier.view(sync_store.PREFIX))
     return EngineServices(
         now=node.now,
         mounts=mounts,
@@ -169,7 +173,8 @@ def _build_engine_services(
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
         intents=IntentStore(scope, index, tokens, node.now, node.require_active),
-        tasks=TaskStore(index),
+        tasks=tasks,
+        sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         connections=ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root),
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,

@@ -1,6 +1,7 @@
 """The lifecycle of a node: start, unseal, become active or standby, seal, stop."""
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -28,6 +29,7 @@ from strongroom_node.core.usage_service import UsageService
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import Drills
 from strongroom_node.ha.gateway import KIND
+from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
@@ -106,6 +108,7 @@ class Core:
         self.traffic = RequestDispatcher(parts, store.log, self.pipeline.handle, self.cluster.gateway, host.in_flight)
         self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
+        self._replaced_at = -math.inf
         store.log.after_apply(parts.watchers.notify_write)
 
     # --- start and stop
@@ -197,10 +200,16 @@ class Core:
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
         self.duties.start("seal", self.keeper.maintain_seal_when_elected)
+        if self.now() < self._replaced_at + RESEND_WINDOW_SECONDS:
+            self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
         for name, loop in self.cluster.get_active_loops().items():
             self.duties.start(name, loop)
+
+    async def _resend_synced_secrets(self) -> None:
+        await resend_synced_secrets(self.namespaces)
+        self._replaced_at = -math.inf
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
@@ -251,6 +260,7 @@ class Core:
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
+        self._replaced_at = self.now()
         self.parts.watchers.end_all(RESTORED)
         self.namespaces.close_engines()
         self.activity.restart()

@@ -21,6 +21,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Secret
 from strongroom_node.sdk.tasks import Task
+from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -40,6 +41,7 @@ class EngineServices:
     undo_window: float
     intents: IntentStore
     tasks: TaskStore
+    sync: SyncStore
     connections: ExternalSystems
     acl_resolver: ACLResolver
     namespace: Namespace
@@ -143,6 +145,10 @@ class MountSystemView:
     def task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None."""
         return self._services.tasks.get(build_task_key(self._mount.accessor, kind, name))
+
+    def queue_sync(self, tx: Transaction, path: str) -> None:
+        """Queue a changed secret for its sync destinations."""
+        self._services.sync.enqueue_secret(tx, build_secret_id(self._mount.accessor, path))
 
     def api_address(self) -> str:
         """Return the URL at which clients reach this node."""

@@ -27,6 +27,7 @@ from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sync import store as sync_store
 from strongroom_node.tokens.ids import generate_salt
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 from strongroom_storage.transaction import Transaction
@@ -259,6 +260,12 @@ class Descendants:
                 raise BadRequest("unable to delete namespace containing child namespaces")
             if record.lock is not None and record.lock.depth < depth:
                 raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
+            sync_view = self._store.create_scope(record.id).view(sync_store.PREFIX)
+            if not (force or record.tainted) and tx.at(sync_view).walk("associations", limit=1):
+                raise BadRequest(
+                    f'the namespace "{record.path}" syncs secrets to a cloud: delete its sync destinations with '
+                    "purge=true first, or use force to leave the remote secrets in place"
+                )
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)
         await tx.commit()

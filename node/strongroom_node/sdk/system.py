@@ -100,5 +100,8 @@ class SystemView(Protocol):
     def task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None if it is not scheduled."""
 
+    def queue_sync(self, tx: Transaction, path: str) -> None:
+        """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it."""
+
     def api_address(self) -> str:
         """Return the URL at which clients reach this node, without a path. It differs between nodes."""

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
+from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.scans import ScanScheduler
 from strongroom_storage.errors import NotActive
 
@@ -35,6 +36,11 @@ class SystemEngine(Engine):
         self.parts, self.moves, self.logins = runtime.parts, runtime.moves, runtime.logins
         self._core = core
         self.scans, self.documents = shared.scans, shared.documents
+        self.sync_clients = ClientCache()
+
+    async def close(self) -> None:
+        """Close the connections to sync destinations."""
+        await self.sync_clients.close()
 
     @property
     def core(self) -> "Core":

@@ -42,6 +42,7 @@ from strongroom_node.system import (
     server,
     settings,
     snapshots,
+    sync,
     tools,
     trash,
     undo,
@@ -74,6 +75,7 @@ PATHS: tuple[Path, ...] = (
     *trash.PATHS,
     *undo.PATHS,
     *undo_snapshot.PATHS,
+    *sync.PATHS,
     *leases.PATHS,
     *lease_owners.PATHS,
     *wrapping.PATHS,
@@ -116,5 +118,6 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         make=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=trash.erase_expired_mounts,
+        tasks=(sync.TASK,),
         built_in_mount_only=True,
     )

@@ -80,6 +80,7 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
     parts.mounts.check_free(target)
     if not request.get("dry_run"):
         await parts.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
+        await parts.sync.enqueue_mount(entry.mount.accessor)
         _log.info("mount restored", path=target, type=entry.mount.type)
     return Response(data={**_describe_entry(entry), "to": target})
 

@@ -211,6 +211,12 @@ DECLARED: Final = (
     MetricDeclaration("seal.encrypt.error", "counter", "Failed calls to the seal to wrap a key"),
     MetricDeclaration("seal.encrypt.time", "summary", "Milliseconds for the seal to wrap a key"),
     MetricDeclaration("seal.unreachable.time", "gauge", "Milliseconds for which the seal has been unhealthy"),
+    MetricDeclaration(
+        "secrets_sync.delay", "summary", "Milliseconds from a change to its delivery", ("destination_type",)
+    ),
+    MetricDeclaration(
+        "secrets_sync.deliveries", "counter", "Attempts to sync a secret, by outcome", ("destination_type", "status")
+    ),
     MetricDeclaration("token.count", "gauge", "Service tokens", ("cluster",)),
     MetricDeclaration(
         "token.creation",

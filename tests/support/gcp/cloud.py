@@ -14,6 +14,7 @@ from support.gcp.discovery import PROJECT, build_error, match_call
 from support.gcp.iam import TOKEN_URL, FakeIAM, SigningKey
 from support.gcp.kms import FakeCloudKMS
 from support.gcp.policies import FakePolicies
+from support.gcp.secret_manager import FakeSecretManager
 
 CLOUD_PLATFORM = "https://www.googleapis.com/auth/cloud-platform"
 TOKEN_SECONDS = 3599
@@ -52,6 +53,7 @@ class FakeGCP(FakeCloud):
         self.iam = self.add_service(FakeIAM(self))
         self.policies = self.add_service(FakePolicies(self))
         self.compute = self.add_service(FakeCompute(self))
+        self.secret_manager = self.add_service(FakeSecretManager())
         self.kms = self.add_service(FakeCloudKMS())
 
     def add_service(self, service):

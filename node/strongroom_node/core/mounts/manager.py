@@ -44,6 +44,7 @@ class MountManager:
         tainted = await self._taint_mount(mount)
         await parts.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
+        await parts.sync.enqueue_mount(mount.accessor)  # the task deletes the remote secrets once the mount is gone
         if mount.is_auth:
             await parts.identity.delete_mount_aliases(mount.accessor)
             parts.lockout.delete_for_mount(mount.accessor)

@@ -103,7 +103,7 @@ def add_and_trim_versions(
     now = engine.now()
     after, trimmed = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(after, number) for number in trimmed]
-    store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys)
+    store_secret(engine, tx, path, after, bodies=((after.current, body),), erased_keys=erased_keys, config=config)
     return after
 
 

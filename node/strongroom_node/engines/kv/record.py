@@ -32,6 +32,8 @@ class Config(msgspec.Struct, frozen=True, array_like=True):
     max_versions: int = 0
     cas_required: bool = False
     delete_after: int = 0
+    sync_filter: bytes = b""
+    """A Bloom filter of the paths that have had a sync association, so that other writes need no lookup."""
 
 
 class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):

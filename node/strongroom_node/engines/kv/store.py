@@ -2,12 +2,18 @@
 
 from collections.abc import Iterable
 from typing import Final
+from zlib import crc32
+
+from msgspec.structs import replace
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG, METADATA, KVEngine, build_data_key
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
+
+SYNC_FILTER_BYTES: Final = 4096
+"""With 1,000 synced secrets in a mount, 3 % of the other paths pay for a lookup. Stored filters fix this size."""
 
 _CONFIG_DEFAULT: Final = Config()
 
@@ -23,19 +29,26 @@ def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
 
 
 def store_secret(
-    engine: KVEngine,  # noqa: ARG001 -- identifies the mount for whatever must commit together with a change
+    engine: KVEngine,
     tx: Transaction,
     path: str,
     secret: SecretMetadata | None,
     *,
     bodies: Iterable[tuple[int, bytes]] = (),
     erased_keys: Iterable[str] = (),
+    config: Config | None = None,
 ) -> None:
     """Write the record of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
     `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` names the data to
     delete, from `build_data_key` or `list_data_keys`. All other data stays, so a record can change its path alone.
+    A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
     """
+    sync_filter = (config or load_config(tx)).sync_filter
+    if sync_filter:
+        checksum = crc32(path.encode())
+        if sync_filter[checksum % SYNC_FILTER_BYTES] & 1 << (checksum >> 29):
+            engine.system.queue_sync(tx, path)
     for key in erased_keys:
         tx.delete(key)
     if secret is None:
@@ -44,6 +57,15 @@ def store_secret(
     for number, body in bodies:
         tx.put(build_data_key(secret, number), body)
     tx.put_checked(METADATA + path, record.encode(secret), record.decode_secret, secret)
+
+
+def report_changes(tx: Transaction, path: str) -> None:
+    """Make `store_secret` report every later change at `path` to secret sync. `tx` is on the engine's view."""
+    config, checksum = load_config(tx), crc32(path.encode())
+    sync_filter = bytearray(config.sync_filter or SYNC_FILTER_BYTES)
+    sync_filter[checksum % SYNC_FILTER_BYTES] |= 1 << (checksum >> 29)
+    if sync_filter != config.sync_filter:
+        tx.put(CONFIG, record.encode(replace(config, sync_filter=bytes(sync_filter))))
 
 
 def list_data_keys(secret: SecretMetadata) -> list[str]:

@@ -1,0 +1,33 @@
+"""Sends all synced secrets again after a restore, because the clouds may hold values that the snapshot does not."""
+
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sync.store import PREFIX, SyncStore
+
+if TYPE_CHECKING:
+    from strongroom_node.namespaces.tree import NamespaceTree
+
+RESEND_WINDOW_SECONDS: Final = 3600.0
+"""A node resends if it becomes active this soon after its store was replaced, which leaves time for a manual unseal."""
+
+
+async def resend_synced_secrets(tree: "NamespaceTree") -> None:
+    """Start a forced sweep of every destination. Only namespaces that have one are opened."""
+    descendants = tree.root.parts.descendants
+    await _start_sweeps(tree.root.parts.sync)
+    async for record in descendants.iter_descendants():
+        if tree.store.create_scope(record.id).view(PREFIX).walk("destinations", limit=1):
+            try:
+                with descendants.keep_open(record.id) as parts:
+                    await _start_sweeps(parts.sync)
+            except NotFound:
+                continue  # it is being deleted
+
+
+async def _start_sweeps(store: SyncStore) -> None:
+    for key in store.list_destinations():
+        with store.view.transaction() as tx:
+            if (destination := store.get_destination(key, tx)) is not None:
+                store.start_sweep(tx, destination, is_forced=True)
+        await tx.commit()

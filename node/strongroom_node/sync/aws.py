@@ -1,0 +1,191 @@
+"""The client of AWS Secrets Manager.
+
+Vault's IAM policy allows no reads, so ownership rests on the ARN from `CreateSecret`: its random suffix distinguishes a
+secret from a later one with the same name. If that response is lost, the call is repeated with the same idempotency
+token and value, and returns the ARN again.
+"""
+
+import asyncio
+import os
+import re
+import ssl
+from collections.abc import Mapping
+from typing import Any, Final
+
+from strongroom_node.sdk import aws, web
+from strongroom_node.sdk.aws_partitions import REGION, build_service_host
+from strongroom_node.sdk.aws_signature import AWSKeys
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.system import SystemView
+from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
+from strongroom_node.sync.store import compute_digest
+from strongroom_storage.crypto.entropy import random_uuid
+
+SESSION_REUSE_SECONDS: Final = 1800.0
+"""Half the default lifetime of an assumed role's session."""
+
+_SERVICE: Final = "secretsmanager"
+_MISSING: Final = "ResourceNotFoundException"
+_INVALID_CREDENTIALS: Final = frozenset(
+    {"UnrecognizedClientException", "InvalidSignatureException", "InvalidClientTokenId", "ExpiredTokenException"}
+)
+_INVALID_TAG_CHARACTERS: Final = re.compile(r"[^\w .:/=+@-]")
+
+
+async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "SecretsManager":
+    """Validate the settings and create the client. Raises BadRequest."""
+    if bool(settings.get("access_key_id")) != bool(settings.get("secret_access_key")):
+        raise BadRequest("set both access_key_id and secret_access_key, or neither")
+    if not re.fullmatch(r"\w*", settings.get("access_key_id", ""), re.ASCII):
+        raise BadRequest("access_key_id must consist of letters and digits")
+    if not settings.get("access_key_id"):
+        system.require_host_identity("set access_key_id and secret_access_key")
+    if settings.get("external_id") and not settings.get("role_arn"):
+        raise BadRequest("external_id needs role_arn")
+    region = settings.get("region", "")
+    if not region:
+        system.require_host_identity("set region")
+        region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION", "")
+    if not re.fullmatch(REGION, region):
+        raise BadRequest("region must be the name of an AWS region, such as us-east-1")
+    if any(len(key) > 128 or len(value) > 256 or key.lower().startswith("aws:") for key, value in tags.items()):
+        raise BadRequest('custom_tags: AWS allows keys of 128 characters without the prefix "aws:", and values of 256')
+    return SecretsManager(settings, region, tags, system)
+
+
+class SecretsManager:
+    """Implements `DestinationClient` for one region."""
+
+    def __init__(self, settings: Mapping[str, Any], region: str, tags: dict[str, str], system: SystemView) -> None:
+        self._endpoint = aws.endpoint_url(aws.resolve_endpoint(_SERVICE, region)[0])
+        self.url = self._endpoint if self._endpoint == f"https://{build_service_host(_SERVICE, region)}" else ""
+        self.location = region
+        self._settings = settings
+        self._system = system
+        self._owner = {"Key": OWNER_TAG, "Value": tags[OWNER_TAG]}
+        normalized = {_normalize_tag(key): _normalize_tag(value) for key, value in tags.items()}
+        self._tags = [{"Key": key, "Value": value} for key, value in sorted(normalized.items())]
+        self._tags_digest = compute_digest(repr(self._tags))
+        self._web = web.WebClient()
+        self._tls: ssl.SSLContext | None = None
+        self._session: tuple[float, AWSKeys] | None = None
+
+    async def put(self, name: str, value: str, receipt: Receipt) -> None:
+        """Create a secret or update it. `UpdateSecret` is used because Vault's policy lacks `PutSecretValue`."""
+        if receipt.get("arn"):
+            try:
+                return await self._update(value, receipt)
+            except aws.AWSErrorResponse as error:
+                if error.code != _MISSING:
+                    raise _translate_error(error) from error
+            await receipt.save(arn="", tags="")
+        try:
+            if await self._create(name, value, receipt) != value:
+                await self._update(value, receipt)
+        except aws.AWSErrorResponse as error:
+            raise _translate_error(error) from error
+        return None
+
+    async def delete(self, name: str, receipt: Receipt) -> None:
+        """Delete a secret without a recovery window, during which its name could not be used again."""
+        try:
+            if receipt.get("token"):
+                await self._create(name, "", receipt)
+            if receipt.get("arn"):
+                await self._call("DeleteSecret", SecretId=receipt.get("arn"), ForceDeleteWithoutRecovery=True)
+        except aws.AWSErrorResponse as error:
+            if error.code != _MISSING:
+                raise _translate_error(error) from error
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._web.close()
+
+    async def _create(self, name: str, value: str, receipt: Receipt) -> str | None:
+        """Create the secret or repeat its creation, and store its ARN. Return its value, or None if that is unknown."""
+        is_repeated = bool(receipt.get("token"))
+        if not is_repeated:
+            await receipt.save(token=random_uuid(), value=value)
+        sent = {"ClientRequestToken": receipt.get("token"), "SecretString": receipt.get("value")}
+        try:
+            response = await self._call("CreateSecret", Name=name, Tags=self._tags, **sent)
+        except aws.AWSErrorResponse as error:
+            is_taken = error.code == "ResourceExistsException"
+            if not is_repeated:
+                await receipt.save(token="", value="")
+            if not is_taken:
+                raise
+            await receipt.save(arn=await self._find_own_arn(name), token="", value="")
+            return None
+        await receipt.save(arn=_read_arn(response), tags="" if is_repeated else self._tags_digest, token="", value="")
+        return None if is_repeated else value
+
+    async def _find_own_arn(self, name: str) -> str:
+        """Identify a secret by its tag, as is necessary after a restore. This needs an optional permission."""
+        try:
+            description = await self._call("DescribeSecret", SecretId=name)
+        except aws.AWSErrorResponse as error:
+            if not error.code.startswith("AccessDenied"):
+                raise
+            advice = "delete it there, or allow secretsmanager:DescribeSecret if this destination created it"
+            raise ForeignSecret(name, advice) from error
+        if self._owner not in (description.get("Tags") or ()):
+            raise ForeignSecret(name)
+        return _read_arn(description)
+
+    async def _update(self, value: str, receipt: Receipt) -> None:
+        arn = receipt.get("arn")
+        await self._call("UpdateSecret", SecretId=arn, SecretString=value, ClientRequestToken=random_uuid())
+        if receipt.get("tags") != self._tags_digest:
+            await self._call("TagResource", SecretId=arn, Tags=self._tags)
+            await receipt.save(tags=self._tags_digest)
+
+    async def _call(self, action: str, **parameters: object) -> dict[str, Any]:
+        if self._tls is None:
+            self._tls = await asyncio.to_thread(web.create_tls_context, "")  # reads the system's CAs
+        try:
+            client = aws.AWS(await self._load_keys(), self._system.now)
+            return await client.call_json(
+                _SERVICE, self._endpoint, self.location, action, parameters, client=self._web, tls=self._tls
+            )
+        except aws.AWSUnavailable as error:
+            message = f"AWS throttled {action}" if error.is_throttled else error.messages[0]
+            raise SystemUnreachable(message) from error
+
+    async def _load_keys(self) -> AWSKeys:
+        settings, now = self._settings, self._system.now()
+        if self._session is not None and now < self._session[0]:
+            return self._session[1]
+        if settings.get("access_key_id"):
+            keys = AWSKeys(settings["access_key_id"], settings["secret_access_key"])
+        else:
+            keys = await aws.load_node_credentials(self._system)
+        if not settings.get("role_arn"):
+            return keys
+        parameters = {"RoleArn": settings["role_arn"], "RoleSessionName": "strongroom-secrets-sync"}
+        if settings.get("external_id"):
+            parameters["ExternalId"] = settings["external_id"]
+        url, region = aws.resolve_endpoint("sts", self.location)
+        try:
+            response = await aws.AWS(keys, self._system.now).call("sts", url, region, "AssumeRole", **parameters)
+        except aws.AWSErrorResponse as error:
+            raise SystemRejected(aws.describe_aws_error(error)) from error
+        self._session = (now + SESSION_REUSE_SECONDS, aws.parse_temporary_credentials(response))
+        return self._session[1]
+
+
+def _normalize_tag(text: str) -> str:
+    return _INVALID_TAG_CHARACTERS.sub("_", text)
+
+
+def _read_arn(response: Mapping[str, Any]) -> str:
+    arn = response.get("ARN")
+    if not isinstance(arn, str) or not arn.startswith("arn:"):
+        raise SystemUnreachable("AWS responded without the secret's ARN")
+    return arn
+
+
+def _translate_error(error: aws.AWSErrorResponse) -> BadRequest | SystemRejected:
+    # The message of a validation error may quote the value.
+    message = error.messages[0] if error.code == "ValidationException" else aws.describe_aws_error(error)
+    return SystemRejected(message) if error.code in _INVALID_CREDENTIALS else BadRequest(message)

@@ -1,0 +1,111 @@
+"""The interface of a cloud's client, and the clients of one namespace."""
+
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, Protocol
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.loading import load
+from strongroom_node.sdk.system import SystemView
+from strongroom_node.sync.destination_types import DESTINATION_TYPES
+from strongroom_node.sync.records import Destination
+
+VAULT_TAG: Final = "hashicorp:vault"
+"""Vault's tag, which the IAM policies in its documentation have as a condition."""
+OWNER_TAG: Final = "strongroom-owner"
+"""Identifies the cluster, namespace and destination that created a remote secret."""
+
+
+class ForeignSecret(BadRequest):
+    """A remote secret with the name exists, and was not created by this destination. It stays untouched."""
+
+    def __init__(self, name: str, advice: str = "delete it there, or change secret_name_template") -> None:
+        super().__init__(f'the destination has a secret "{name}" that is not known to be ours: {advice}')
+
+
+@dataclass(slots=True)
+class Receipt:
+    """What a client knows about one remote secret. `store` makes it durable."""
+
+    values: dict[str, str] = field(repr=False)
+    store: Callable[[dict[str, str]], Awaitable[None]]
+
+    def get(self, name: str) -> str:
+        """Return a value, or ""."""
+        return self.values.get(name, "")
+
+    async def save(self, **changes: str) -> None:
+        """Change values durably. An empty value is removed."""
+        values = {name: value for name, value in (self.values | changes).items() if value}
+        if values != self.values:
+            await self.store(values)
+            self.values = values
+
+
+class DestinationClient(Protocol):
+    """Writes and deletes the secrets of one destination.
+
+    Both calls are idempotent, and raise ForeignSecret instead of changing another owner's secret. SystemUnreachable
+    means an outage or throttling, SystemRejected invalid credentials, and any other RequestError a rejected call.
+    """
+
+    url: str
+    """The service's URL, or "" if the node's operator has overridden it."""
+    location: str
+    """Identifies where the secrets are. It must not change while the destination has associations."""
+
+    async def put(self, name: str, value: str, receipt: Receipt) -> None:
+        """Create a secret, or make `value` its current version."""
+
+    async def delete(self, name: str, receipt: Receipt) -> None:
+        """Delete a secret, if it exists."""
+
+    async def close(self) -> None:
+        """Close the connections."""
+
+
+def build_tags(destination: Destination, owner: str) -> dict[str, str]:
+    """Return the tags of the destination's secrets."""
+    return {**destination.tags, VAULT_TAG: "", OWNER_TAG: owner}
+
+
+async def create_client(destination: Destination, owner: str, system: SystemView) -> DestinationClient:
+    """Create a destination's client, without a call to the cloud. Raises BadRequest for invalid settings."""
+    module = DESTINATION_TYPES[destination.type].module
+    await load(module)
+    create: Callable[[Mapping[str, Any], dict[str, str], SystemView], Awaitable[DestinationClient]]
+    create = sys.modules[module].create_client
+    return await create(destination.settings, build_tags(destination, owner), system)
+
+
+class ClientCache:
+    """Caches the client of each destination, with its connections and access token."""
+
+    def __init__(self) -> None:
+        self._clients: dict[str, tuple[object, DestinationClient]] = {}
+        self._is_closed = False
+
+    async def get(self, destination: Destination, owner: str, system: SystemView) -> DestinationClient:
+        """Return the client for a destination's current settings. Only the destination's task calls this."""
+        settings, cached = (destination.settings, destination.tags), self._clients.get(destination.key)
+        if cached is not None and cached[0] == settings:
+            return cached[1]
+        await self.evict(destination.key)
+        client = await create_client(destination, owner, system)
+        if self._is_closed:
+            await client.close()  # it still works, without a pool
+        else:
+            self._clients[destination.key] = (settings, client)
+        return client
+
+    async def evict(self, key: str) -> None:
+        """Close a destination's client, if there is one."""
+        if (cached := self._clients.pop(key, None)) is not None:
+            await cached[1].close()
+
+    async def close(self) -> None:
+        """Close all clients."""
+        self._is_closed = True
+        for key in list(self._clients):
+            await self.evict(key)

@@ -1,0 +1,105 @@
+"""The stored records of secret sync. Times are Unix seconds, and 0 means unset."""
+
+from enum import StrEnum
+from typing import Any, Final
+
+import msgspec
+
+SECRET_PATH: Final = "secret-path"
+SECRET_KEY: Final = "secret-key"
+
+
+class SyncStatus(StrEnum):
+    """The outcome of an association's latest delivery, under Vault's names."""
+
+    PENDING = "PENDING"
+    SYNCED = "SYNCED"
+    UNSYNCED = "UNSYNCED"
+    CLIENT_SIDE_ERROR = "CLIENT_SIDE_ERROR"
+    EXTERNAL_SERVICE_ERROR = "EXTERNAL_SERVICE_ERROR"
+    INTERNAL_VAULT_ERROR = "INTERNAL_VAULT_ERROR"
+
+
+class SyncConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The cluster's settings, which apply to every namespace."""
+
+    disabled: bool = False
+    queue_capacity: int = 1_000_000
+
+
+class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A secret store in a cloud. `settings` holds the fields that its type declares, including the credentials."""
+
+    type: str
+    name: str
+    settings: dict[str, Any] = {}
+    template: str = ""
+    granularity: str = SECRET_PATH
+    tags: dict[str, str] = {}
+    purged_at: float = 0.0
+    """When its deletion was requested. The task deletes it after its last association."""
+    is_abandoned: bool = False
+    """Whether the deletion leaves the remote secrets in place."""
+    sweep_after: str | None = None
+    """While set, the task queues every association whose ID follows this one."""
+    is_sweep_forced: bool = False
+    """Whether the sweep also sends the secrets that have not changed."""
+
+    @property
+    def key(self) -> str:
+        """Return `type/name`, which identifies the destination in its namespace."""
+        return f"{self.type}/{self.name}"
+
+    def __repr__(self) -> str:
+        """Omit the credentials."""
+        return f"<Destination {self.key}>"
+
+
+class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The link between a KV secret and a destination, and the state of its delivery.
+
+    `mount_path`, `template` and `granularity` are those at the time of `associations/set`, so remote names are stable.
+    """
+
+    accessor: str
+    path: str
+    mount_path: str
+    template: str
+    granularity: str
+    names: dict[str, str] = {}
+    """The remote names that it has claimed, each with its key of the secret; "" stands for the whole secret."""
+    status: SyncStatus = SyncStatus.PENDING
+    error: str = ""
+    updated: float = 0.0
+    due: float = 0.0
+    changes: int = 0
+    """Counts the times it was queued, so that a delivery notices a change that it has missed."""
+    failures: int = 0
+    is_removed: bool = False
+    is_forced: bool = False
+    """Whether the next delivery also sends values that have not changed."""
+    is_sending: bool = False
+    """Whether a call to the cloud may be in flight. It stays set after a timeout or a failover."""
+    resend_at: float = 0.0
+    """When to send the secret again, because a call with an unknown outcome may have overtaken a later one."""
+
+
+class SyncedSecret(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys of the destinations that a KV secret is associated with."""
+
+    path: str
+    destinations: tuple[str, ...]
+
+
+class RemoteSecret(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An association's claim to a name at a destination. It is stored before the first call that uses the name."""
+
+    secret_id: str
+    digest: str = ""
+    """A hash of the value and tags that the cloud has acknowledged; "" if they are unknown."""
+    receipt: dict[str, str] = {}
+    """What the cloud's client needs to prove that the secret is ours, such as its ARN."""
+
+    def __repr__(self) -> str:
+        """Omit the receipt, which may hold the value."""
+        return f"<RemoteSecret of {self.secret_id}>"

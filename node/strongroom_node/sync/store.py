@@ -1,0 +1,228 @@
+"""The destinations, associations and queue of one namespace.
+
+| Key below `sync/` | Value |
+|---|---|
+| `config` | `SyncConfig`, in the root namespace only |
+| `destinations/<type>/<name>` | `Destination` |
+| `associations/<type>/<name>/<secret ID>` | `Association` |
+| `queue/<type>/<name>/<due time>/<secret ID>` | Empty; at most one for each association |
+| `secrets/<secret ID>` | `SyncedSecret` |
+| `remote/<type>/<name>/<hash of the remote name>` | `RemoteSecret` |
+
+A secret's ID is its mount's accessor and a hash of its path, so the longest path fits into every key.
+Methods that take a transaction join it, whatever its view.
+"""
+
+import hashlib
+from collections.abc import Callable
+from typing import Final
+
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_node.expiration.index import build_due_key, parse_due_key
+from strongroom_node.expiration.tasks import TaskStore, build_task_key
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.tasks import Task
+from strongroom_node.sync.records import Association, Destination, RemoteSecret, SyncConfig, SyncedSecret, SyncStatus
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+PREFIX: Final = "sync/"
+TASK_KIND: Final = "sync"
+BATCH_SIZE: Final = 32
+"""Associations that one transaction queues, which takes about 3 ms."""
+
+_encode: Final = msgpack.Encoder().encode
+_decode_config: Final = msgpack.Decoder(SyncConfig).decode
+_decode_destination: Final = msgpack.Decoder(Destination).decode
+_decode_association: Final = msgpack.Decoder(Association).decode
+_decode_secret: Final = msgpack.Decoder(SyncedSecret).decode
+_decode_remote: Final = msgpack.Decoder(RemoteSecret).decode
+
+
+def compute_digest(text: str) -> str:
+    """Return 128 bits of a text's SHA-256, in hexadecimal."""
+    return hashlib.sha256(text.encode()).hexdigest()[:32]
+
+
+def build_secret_id(accessor: str, path: str) -> str:
+    """Return the ID of a KV secret."""
+    return f"{accessor}/{compute_digest(path)}"
+
+
+class SyncStore:
+    """The sync records of one namespace. `root_view` is the root namespace's view, which holds the configuration."""
+
+    def __init__(
+        self,
+        view: StorageView,
+        root_view: StorageView,
+        tasks: TaskStore,
+        get_system_accessor: Callable[[], str],
+        now: Callable[[], float],
+    ) -> None:
+        self.view = view
+        self._root_view = root_view
+        self._tasks = tasks
+        self._get_system_accessor = get_system_accessor
+        self._now = now
+
+    def _select(self, tx: Transaction | None) -> StorageView | Transaction:
+        return self.view if tx is None else tx.at(self.view)
+
+    def get_config(self, tx: Transaction | None = None) -> SyncConfig:
+        """Return the cluster's settings."""
+        source = self._root_view if tx is None else tx.at(self._root_view)
+        return source.get_checked("config", _decode_config) or SyncConfig()
+
+    def put_config(self, tx: Transaction, config: SyncConfig) -> None:
+        """Write the cluster's settings. Only the root namespace may call this."""
+        tx.at(self.view).put("config", _encode(config))
+
+    # --- destinations
+
+    def list_destinations(self, tx: Transaction | None = None) -> list[str]:
+        """Return the sorted keys of all destinations."""
+        return self._select(tx).walk("destinations")
+
+    def get_destination(self, key: str, tx: Transaction | None = None) -> Destination | None:
+        """Return a destination, or None."""
+        return self._select(tx).get_checked(f"destinations/{key}", _decode_destination)
+
+    def put_destination(self, tx: Transaction, destination: Destination) -> None:
+        """Write a destination."""
+        tx.at(self.view).put(f"destinations/{destination.key}", _encode(destination))
+
+    def delete_destination(self, tx: Transaction, key: str) -> None:
+        """Delete a destination that has no associations."""
+        tx.at(self.view).delete(f"destinations/{key}")
+
+    def start_sweep(self, tx: Transaction, destination: Destination, *, is_forced: bool = False) -> None:
+        """Write a destination, and have its task queue all of its associations."""
+        is_forced = is_forced or destination.is_sweep_forced
+        self.put_destination(tx, replace(destination, sweep_after="", is_sweep_forced=is_forced))
+        self.schedule_task(tx, destination.key)
+
+    def continue_sweep(self, tx: Transaction, key: str) -> None:
+        """Queue the next batch of a sweep's associations."""
+        destination = self.get_destination(key, tx)
+        if destination is None or destination.sweep_after is None:
+            return
+        secret_ids = self.list_associations(key, destination.sweep_after, BATCH_SIZE, tx)
+        for secret_id in secret_ids:
+            self.enqueue(tx, key, secret_id, is_forced=destination.is_sweep_forced)
+        if len(secret_ids) == BATCH_SIZE:
+            self.put_destination(tx, replace(destination, sweep_after=secret_ids[-1]))
+        else:
+            self.put_destination(tx, replace(destination, sweep_after=None, is_sweep_forced=False))
+
+    # --- associations
+
+    def list_associations(self, key: str, after: str = "", limit: int = -1, tx: Transaction | None = None) -> list[str]:
+        """Return the sorted IDs of a destination's secrets."""
+        return self._select(tx).walk(f"associations/{key}", after, limit)
+
+    def get_association(self, key: str, secret_id: str, tx: Transaction | None = None) -> Association | None:
+        """Return an association, or None."""
+        value = self._select(tx).get(f"associations/{key}/{secret_id}")
+        return None if value is None else _decode_association(value)
+
+    def put_association(self, tx: Transaction, key: str, secret_id: str, association: Association | None) -> None:
+        """Write an association with its index entries. None deletes it, and releases its remote names."""
+        tx, before = tx.at(self.view), self.get_association(key, secret_id, tx)
+        if before is not None and before.due:
+            tx.delete(f"queue/{key}/{build_due_key(before.due, secret_id)}")
+        if association is not None:
+            tx.put(f"associations/{key}/{secret_id}", _encode(association))
+            if association.due:
+                tx.put(f"queue/{key}/{build_due_key(association.due, secret_id)}", b"")
+            if before is None:
+                self._index_secret(tx, secret_id, association.path, key, is_associated=True)
+        elif before is not None:
+            tx.delete(f"associations/{key}/{secret_id}")
+            self._index_secret(tx, secret_id, before.path, key, is_associated=False)
+            for name in before.names:
+                self.put_remote(tx, key, name, None)
+
+    def get_secret(self, secret_id: str, tx: Transaction | None = None) -> SyncedSecret | None:
+        """Return the destinations of a KV secret, or None if it has none."""
+        value = self._select(tx).get(f"secrets/{secret_id}")
+        return None if value is None else _decode_secret(value)
+
+    def _index_secret(self, tx: Transaction, secret_id: str, path: str, key: str, *, is_associated: bool) -> None:
+        secret = self.get_secret(secret_id, tx)
+        keys = set(secret.destinations if secret else ())
+        keys = keys | {key} if is_associated else keys - {key}
+        if keys:
+            tx.put(f"secrets/{secret_id}", _encode(SyncedSecret(path=path, destinations=tuple(sorted(keys)))))
+        else:
+            tx.delete(f"secrets/{secret_id}")
+
+    # --- remote names
+
+    def get_remote(self, key: str, name: str, tx: Transaction | None = None) -> RemoteSecret | None:
+        """Return the claim to a remote name, or None."""
+        value = self._select(tx).get(f"remote/{key}/{compute_digest(name)}")
+        return None if value is None else _decode_remote(value)
+
+    def put_remote(self, tx: Transaction, key: str, name: str, remote: RemoteSecret | None) -> None:
+        """Write the claim to a remote name. None releases it."""
+        path = f"remote/{key}/{compute_digest(name)}"
+        if remote is None:
+            tx.at(self.view).delete(path)
+        else:
+            tx.at(self.view).put(path, _encode(remote))
+
+    def claim_name(self, tx: Transaction, key: str, name: str, secret_id: str) -> RemoteSecret:
+        """Claim a remote name for a secret, unless it has the name already. Raises BadRequest if another has."""
+        remote = self.get_remote(key, name, tx)
+        if remote is None:
+            self.put_remote(tx, key, name, remote := RemoteSecret(secret_id=secret_id))
+        elif remote.secret_id != secret_id:
+            raise BadRequest(f'another secret is already synced as "{name}"; change secret_name_template')
+        return remote
+
+    # --- the queue
+
+    def enqueue(self, tx: Transaction, key: str, secret_id: str, *, is_forced: bool = False) -> None:
+        """Make an association due now, if it exists."""
+        association, now = self.get_association(key, secret_id, tx), self._now()
+        if association is None:
+            return
+        is_waiting = association.status is SyncStatus.PENDING and association.due
+        association = replace(
+            association,
+            status=SyncStatus.PENDING,
+            updated=association.updated if is_waiting else now,
+            due=min(association.due or now, now),  # a secret that changes constantly keeps its place
+            changes=association.changes + 1,
+            is_forced=association.is_forced or is_forced,
+        )
+        self.put_association(tx, key, secret_id, association)
+        self.schedule_task(tx, key)
+
+    def enqueue_secret(self, tx: Transaction, secret_id: str) -> None:
+        """Make all associations of a KV secret due now."""
+        secret = self.get_secret(secret_id, tx)
+        for key in secret.destinations if secret else ():
+            self.enqueue(tx, key, secret_id)
+
+    async def enqueue_mount(self, accessor: str) -> None:
+        """Make all associations of a mount due now, in several transactions."""
+        after = ""
+        while hashes := self.view.walk(f"secrets/{accessor}", after, BATCH_SIZE):
+            with self.view.transaction() as tx:
+                for path_hash in hashes:
+                    self.enqueue_secret(tx, f"{accessor}/{path_hash}")
+            await tx.commit()
+            after = hashes[-1]
+
+    def list_queue(self, key: str, limit: int, tx: Transaction | None = None) -> list[tuple[float, str]]:
+        """Return the due time and secret ID of a destination's first queue entries."""
+        return [parse_due_key(entry) for entry in self._select(tx).walk(f"queue/{key}", limit=limit)]
+
+    def schedule_task(self, tx: Transaction, key: str) -> None:
+        """Make a destination's task due now."""
+        task_key = build_task_key(self._get_system_accessor(), TASK_KIND, key)
+        self._tasks.put(tx, task_key, Task(at=self._now(), system=key))

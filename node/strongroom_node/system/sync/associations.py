@@ -1,0 +1,286 @@
+"""The associations below `sys/sync`: which KV v2 secrets are synced to which destinations, and their status."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.core.components import Components
+from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
+from strongroom_node.engines.kv.engine import METADATA, KVEngine
+from strongroom_node.engines.kv.store import report_changes
+from strongroom_node.engines.kv.upgrade import finish_upgrade
+from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
+from strongroom_node.sdk.fields import AnyValue, Text
+from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sync.copies import plan_copies, select_template
+from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
+from strongroom_node.sync.records import Association, SyncStatus
+from strongroom_node.sync.store import SyncStore, build_secret_id
+from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVLocation, load_caller
+from strongroom_node.system.sync.config import require_upgraded_cluster
+from strongroom_node.system.sync.delivery import read_current_version
+from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_purged
+from strongroom_node.system.sync.task import wait_for_task
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+ASSOCIATIONS_MAX: Final = 20_000
+"""Per destination. One response lists them all, in about 5 MB."""
+PAGE_SIZE: Final = 128
+"""Records that a listing reads before it yields to other requests."""
+
+_SECRET_FIELDS: Final = {
+    "mount": Text("Path of the KV v2 mount.", required=True, max_length=PATH_CHARACTERS_MAX),
+    "secret_name": Text("Path of the secret in its mount.", required=True, max_length=PATH_CHARACTERS_MAX),
+}
+_RESPONSE: Final = {
+    "associated_secrets": AnyValue("The status of each secret, or of each of its keys."),
+    "store_name": NAME_FIELD,
+    "store_type": Text("Type of the destination."),
+}
+_DESTINATIONS_RESPONSE: Final = {"associated_destinations": AnyValue("The status at each destination.")}
+
+
+def _parse_secret(request: Request) -> tuple[str, str]:
+    """Return the request's mount path, with a trailing slash, and the secret's path. Raises BadRequest."""
+    mount, path = request.get("mount", "").strip("/"), request.get("secret_name", "").removeprefix("/")
+    if not mount or not path:
+        raise BadRequest("mount and secret_name are required")
+    if not (mount + path).isprintable() or {"", ".", ".."}.intersection(f"{mount}/{path}".split("/")):
+        raise BadRequest(
+            "mount and secret_name must not contain control characters, or segments that are empty or dots"
+        )
+    return f"{mount}/", path
+
+
+async def _iter_keys(store: SyncStore, folder: str) -> AsyncIterator[str]:
+    after = ""
+    while keys := store.view.walk(folder, after, PAGE_SIZE):
+        for key in keys:
+            yield key
+        after = keys[-1]
+        await asyncio.sleep(0)
+
+
+def _describe_status(association: Association) -> dict[str, str]:
+    status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated))}
+    return status | ({"error": association.error} if association.error else {})
+
+
+def _describe_association(parts: Components, association: Association) -> dict[str, dict[str, str]]:
+    """Describe an association as Vault does: one entry for the secret, or one for each of its keys."""
+    mount = parts.mounts.get_by_accessor(association.accessor)
+    shared = {
+        "accessor": association.accessor,
+        "mount": (mount.path if mount else association.mount_path).removesuffix("/"),
+        "secret_name": association.path,
+        **_describe_status(association),
+    }
+    entries = {}
+    for name, key in association.names.items() or [("", "")]:
+        entry = shared | ({"external_name": name} if name else {}) | ({"sub_key": key} if key else {})
+        entries[f"{association.accessor}/{association.path}" + (f"/{key}" if key else "")] = entry
+    return entries
+
+
+def _build_response(key: str, entries: dict[str, dict[str, str]], warnings: Iterable[str] = ()) -> Response:
+    kind, _, name = key.partition("/")
+    data = {"associated_secrets": entries, "store_name": name, "store_type": kind}
+    return Response(data=data, warnings=list(warnings))
+
+
+async def read_associations(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+    """Return all associations of a destination."""
+    store, key = engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    require_destination(store, key)
+    entries: dict[str, dict[str, str]] = {}
+    async for secret_id in _iter_keys(store, f"associations/{key}"):
+        if (association := store.get_association(key, secret_id)) is not None:
+            entries |= _describe_association(engine.parts, association)
+    return _build_response(key, entries)
+
+
+async def _resolve_readable_secret(parts: Components, request: Request) -> KVLocation:
+    """Resolve the request's secret. The policy check comes first, so that other errors reveal nothing."""
+    mount_path, path = _parse_secret(request)
+    caller = await load_caller(parts, request)
+    if not caller.is_allowed(Operation.READ, f"{mount_path}data/{path}"):
+        raise caller.deny(f"the token may not read the secret {path} in the mount {mount_path}")
+    mount = parts.mounts.get(mount_path)
+    engine = parts.router.get_route(mount).engine if mount is not None and is_kv_mount(mount) else None
+    if not isinstance(engine, KVEngine) or not is_versioned_mount(engine.mount):
+        raise BadRequest(f"{mount_path} is not a KV v2 mount")
+    if not engine.is_upgraded:
+        await finish_upgrade(engine)
+    location = KVLocation(engine, path)
+    location.require_storable(path)
+    if not engine.view.index_of(METADATA + path):
+        raise BadRequest(f"the secret {location.path} does not exist")
+    return location
+
+
+def _require_capacity(store: SyncStore, key: str) -> None:
+    if store.view.count(f"associations/{key}") >= ASSOCIATIONS_MAX:
+        raise BadRequest(f"a destination has at most {ASSOCIATIONS_MAX} associations")
+    capacity = store.get_config().queue_capacity
+    if store.view.count("queue") >= capacity:
+        raise TooManyRequests(f"the sync queue has reached its queue_capacity of {capacity}; retry later")
+
+
+async def set_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+    """Associate a secret that the caller may read, or send it again under the destination's current template."""
+    parts, store, key = engine.parts, engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    location = await _resolve_readable_secret(parts, request)
+    require_upgraded_cluster(store)
+    destination, mount = require_destination(store, key), location.engine.mount
+    secret_id = build_secret_id(mount.accessor, location.name)
+    if store.get_association(key, secret_id) is None:
+        _require_capacity(store, key)
+    naming = {
+        "mount_path": mount.path,
+        "template": select_template(destination),
+        "granularity": destination.granularity,
+    }
+    association = Association(
+        accessor=mount.accessor,
+        path=location.name,
+        mount_path=naming["mount_path"],
+        template=naming["template"],
+        granularity=naming["granularity"],
+    )
+    body, _ = read_current_version(location.engine, location.name)
+    copies = (
+        await engine.system.run_blocking(plan_copies, destination, association, parts.namespace, body) if body else {}
+    )
+    with store.view.transaction() as tx:
+        parts.mounts.require_live(mount, location.path)
+        require_not_purged(require_destination(store, key, tx))
+        association = store.get_association(key, secret_id, tx) or association
+        for name in copies:
+            store.claim_name(tx, key, name, secret_id)
+        names = association.names | {name: copy.key for name, copy in copies.items()}
+        store.put_association(tx, key, secret_id, replace(association, **naming, names=names, is_removed=False))
+        store.enqueue(tx, key, secret_id, is_forced=True)
+        report_changes(tx.at(location.engine.view), location.name)
+    await tx.commit()
+    return await _await_delivery(parts, key, secret_id, association)
+
+
+async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+    """Delete an association and its remote secrets. It is not an error if there is none."""
+    parts, store, key = engine.parts, engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    mount_path, path = _parse_secret(request)
+    require_destination(store, key)
+    trashed = (entry.mount for entry in parts.mounts.trash.list_entries())
+    for mount in (parts.mounts.get(mount_path), *(mount for mount in trashed if mount.path == mount_path)):
+        if mount is None:
+            continue
+        secret_id = build_secret_id(mount.accessor, path)
+        with store.view.transaction() as tx:
+            if (association := store.get_association(key, secret_id, tx)) is None:
+                continue
+            store.put_association(tx, key, secret_id, replace(association, is_removed=True))
+            store.enqueue(tx, key, secret_id)
+        await tx.commit()
+        return await _await_delivery(parts, key, secret_id, association)
+    return _build_response(key, {})
+
+
+async def _await_delivery(parts: Components, key: str, secret_id: str, before: Association) -> Response:
+    """Wait briefly for the task, because Vault's clients expect the outcome in the response."""
+
+    def get_current() -> Association:
+        removed = replace(before, status=SyncStatus.UNSYNCED, error="", updated=parts.now())
+        return parts.sync.get_association(key, secret_id) or removed
+
+    await wait_for_task(parts.sync, lambda: get_current().status is not SyncStatus.PENDING)
+    association = get_current()
+    warnings = [association.error] if association.error else []
+    if association.status is SyncStatus.PENDING and parts.sync.get_config().disabled:
+        warnings.append("sync is disabled in sys/sync/config; the change stays queued")
+    return _build_response(key, _describe_association(parts, association), warnings)
+
+
+async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | None:
+    """List the secrets that have an association."""
+    store, total = engine.parts.sync, 0
+    mount_paths = {mount.accessor: mount.path for mount in engine.parts.mounts.all().values()}
+    key_info: dict[str, Any] = {}
+    async for secret_id in _iter_keys(store, "secrets"):
+        secret, mount_path = store.get_secret(secret_id), mount_paths.get(secret_id.partition("/")[0])
+        if secret is not None and mount_path is not None:
+            key_info[mount_path + secret.path] = [{"mount": mount_path, "secret_path": secret.path}]
+            total += len(secret.destinations)
+    totals = {"total_associations": total, "total_secrets": len(key_info)}
+    return Response(data={"keys": sorted(key_info), "key_info": key_info, **totals}) if key_info else listing([])
+
+
+async def read_secret_destinations(engine: "SystemEngine", request: Request) -> Response:
+    """Return the status of one secret at each of its destinations."""
+    store, (mount_path, path) = engine.parts.sync, _parse_secret(request)
+    if (mount := engine.parts.mounts.get(mount_path)) is None:
+        raise NotFound
+    secret_id, entries = build_secret_id(mount.accessor, path), {}
+    secret = store.get_secret(secret_id)
+    for key in secret.destinations if secret else ():
+        if (association := store.get_association(key, secret_id)) is not None:
+            kind, _, name = key.partition("/")
+            entries[key] = {"type": kind, "name": name, **_describe_status(association)}
+    return Response(data={"associated_destinations": entries})
+
+
+def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
+    base, fields = f"sync/destinations/{kind.name}/{{name}}/associations", {"name": NAME_FIELD, **_SECRET_FIELDS}
+    return (
+        Path(
+            base,
+            fields={"name": NAME_FIELD},
+            read=partial(read_associations, kind),
+            answer=_RESPONSE,
+            help="Read the status of a destination's secrets.",
+        ),
+        Path(
+            f"{base}/set",
+            fields=fields,
+            update=partial(set_association, kind),
+            answer=_RESPONSE,
+            where=Where.ACTIVE,
+            help="Sync a secret to a destination.",
+            description="The caller also needs `read` on the secret's data.",
+        ),
+        Path(
+            f"{base}/remove",
+            fields=fields,
+            update=partial(remove_association, kind),
+            answer=_RESPONSE,
+            where=Where.ACTIVE,
+            help="Stop syncing a secret, and delete it from the destination.",
+        ),
+    )
+
+
+PATHS: Final = allow_in_namespaces(
+    *(path for kind in DESTINATION_TYPES.values() for path in _declare_paths(kind)),
+    Path("sync/associations", list=list_secrets, help="List the secrets that are synced."),
+    Path(
+        "sync/associations/destinations",
+        fields={name: Text(field.description, query=True) for name, field in _SECRET_FIELDS.items()},
+        read=read_secret_destinations,
+        answer=_DESTINATIONS_RESPONSE,
+        help="Read the destinations of a secret whose mount path may contain slashes.",
+    ),
+    Path(
+        "sync/associations/{mount}/{secret_name+}",
+        fields=_SECRET_FIELDS,
+        read=read_secret_destinations,
+        answer=_DESTINATIONS_RESPONSE,
+        help="Read the destinations of a secret.",
+    ),
+)

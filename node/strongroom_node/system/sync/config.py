@@ -1,0 +1,84 @@
+"""`sys/sync/config`, which pauses sync in the whole cluster, and the activation flag that Vault's guides set."""
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import asdict, replace
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import Bool, Int, StringList
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
+from strongroom_node.sync.records import SyncConfig
+from strongroom_node.sync.store import SyncStore
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+_FORMAT: Final = 3
+_FIELDS: Final = {
+    "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False),
+    "queue_capacity": Int("Queued secrets of a namespace at which new associations are rejected.", default=1_000_000),
+}
+_FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": StringList("Always empty.")}
+
+
+def require_upgraded_cluster(store: SyncStore) -> None:
+    """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
+    if not store.view.all_read(_FORMAT):
+        raise BadRequest("secret sync needs every node of the cluster to be upgraded first")
+
+
+async def read_config(engine: "SystemEngine", _request: Request) -> Response:
+    """Return the settings."""
+    return Response(data=asdict(engine.parts.sync.get_config()))
+
+
+async def write_config(engine: "SystemEngine", request: Request) -> Response:
+    """Change the settings that the request names."""
+    changes = {name: request.fields[name] for name in _FIELDS if name in request.fields}
+    if changes.get("queue_capacity", 1) < 1:
+        raise BadRequest("queue_capacity must be at least 1")
+    return Response(data=asdict(await _change_config(engine.parts.sync, changes)))
+
+
+async def reset_config(engine: "SystemEngine", _request: Request) -> None:
+    """Restore the default settings."""
+    await _change_config(engine.parts.sync, asdict(SyncConfig()))
+
+
+async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncConfig:
+    with store.view.transaction() as tx:
+        config = replace(store.get_config(tx), **changes)
+        store.put_config(tx, config)
+        for key in store.list_destinations(tx):
+            store.schedule_task(tx, key)
+    await tx.commit()
+    return config
+
+
+async def read_flags(_engine: "SystemEngine", _request: Request) -> Response:
+    """Report secret sync as activated. Vault's flag is a consent to license costs, so there is nothing to store."""
+    return Response(data={"activated": ["secrets-sync"], "unactivated": []})
+
+
+PATHS: Final = (
+    Path(
+        "sync/config",
+        fields=_FIELDS,
+        read=read_config,
+        update=write_config,
+        patch=write_config,
+        delete=reset_config,
+        setting=True,
+        help="Pause or resume secret sync.",
+    ),
+    Path("activation-flags", read=read_flags, answer=_FLAGS, in_namespaces=True, help="List the activated features."),
+    Path(
+        "activation-flags/secrets-sync/activate",
+        update=read_flags,
+        answer=_FLAGS,
+        in_namespaces=True,
+        help="Confirm that secret sync is activated, which it always is.",
+    ),
+)

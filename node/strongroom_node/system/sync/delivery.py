@@ -1,0 +1,270 @@
+"""One delivery: makes the remote secrets of an association match its KV secret.
+
+1. Read the current version, and compute the remote names and values.
+2. Commit the claims to those names. The commit also confirms that this node is still active.
+3. Write the values that differ, and delete the names that are no longer needed.
+4. Commit the status. An association that has changed since step 1 stays queued.
+"""
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.engines.kv.engine import KVEngine, build_data_key
+from strongroom_node.expiration.revocation import is_fatal_error
+from strongroom_node.sdk.backoff import Backoff
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    Internal,
+    RequestError,
+    SystemRejected,
+    SystemUnreachable,
+    Unavailable,
+)
+from strongroom_node.sdk.timestamps import MICROSECONDS
+from strongroom_node.sync.client import DestinationClient, ForeignSecret, Receipt
+from strongroom_node.sync.copies import SecretCopy, plan_copies
+from strongroom_node.sync.network import require_allowed_address
+from strongroom_node.sync.records import Association, Destination, SyncStatus
+from strongroom_node.sync.store import compute_digest
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+OUTAGE_BACKOFF: Final = Backoff(1.0, 60.0)
+REJECTION_BACKOFF: Final = Backoff(10.0, 3600.0)
+RESEND_DELAY_SECONDS: Final = 600.0
+"""The clouds cannot fence a former leader or a delayed call. AWS rejects a signature after five minutes."""
+ERROR_CHARACTERS_MAX: Final = 1024
+
+_log = structlog.get_logger("sync")
+
+
+def read_current_version(engine: KVEngine, path: str) -> tuple[bytes | None, float]:
+    """Return a secret's current JSON, or None if it is deleted, and the time of its scheduled deletion, or 0."""
+    secret = engine.get_secret(path)
+    version = secret.get_version(secret.current) if secret else None
+    if secret is None or version is None or version.is_deleted_or_destroyed(engine.now()):
+        return None, 0.0
+    body = engine.view.get(build_data_key(secret, secret.current))
+    if body is None:  # must not count as a deletion
+        raise Internal(f"the data of version {secret.current} of {path} is missing")
+    return body, version.deleted / MICROSECONDS
+
+
+def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:
+    """Return the status, the retry delays and the message for a failed delivery."""
+    if not isinstance(error, RequestError):  # its message could hold a secret
+        return SyncStatus.INTERNAL_VAULT_ERROR, REJECTION_BACKOFF, f"internal error: {type(error).__name__}"
+    message = "; ".join(error.messages)[:ERROR_CHARACTERS_MAX]
+    if isinstance(error, SystemUnreachable):
+        return SyncStatus.EXTERNAL_SERVICE_ERROR, OUTAGE_BACKOFF, message
+    if isinstance(error, Unavailable):
+        return SyncStatus.PENDING, OUTAGE_BACKOFF, message
+    is_internal = isinstance(error, Internal) and not isinstance(error, SystemRejected)
+    return SyncStatus.INTERNAL_VAULT_ERROR if is_internal else SyncStatus.CLIENT_SIDE_ERROR, REJECTION_BACKOFF, message
+
+
+class DestinationSession:
+    """What the concurrent deliveries to one destination share. `retry_at` is set if the destination itself failed."""
+
+    def __init__(self, engine: "SystemEngine", destination: Destination, owner: str) -> None:
+        self.engine = engine
+        self.destination = destination
+        self.retry_at = 0.0
+        self._owner = owner
+        self._lock = asyncio.Lock()
+        self._client: DestinationClient | None = None
+
+    async def connect(self) -> DestinationClient:
+        """Return the destination's client, after checking the service's address."""
+        async with self._lock:
+            if self._client is None:
+                client = await self.engine.sync_clients.get(self.destination, self._owner, self.engine.system)
+                await require_allowed_address(client.url, self.destination.settings)
+                self._client = client
+            return self._client
+
+
+class Delivery:
+    """One attempt to deliver one association."""
+
+    def __init__(self, session: DestinationSession, secret_id: str) -> None:
+        self._session = session
+        self._parts = session.engine.parts
+        self._store = self._parts.sync
+        self._destination = session.destination
+        self._key = session.destination.key
+        self._secret_id = secret_id
+        self._is_removed = False
+        self._is_retried = True
+        self._next_change = 0.0
+        """When the secret changes without a write: its version's deletion time, or its mount's expiry in the trash."""
+
+    async def run(self) -> None:
+        """Deliver the association and store the outcome. Raises only if this node can no longer write."""
+        association = self._store.get_association(self._key, self._secret_id)
+        if association is None:
+            raise Internal(f"the sync queue of {self._key} has an entry without an association")
+        try:
+            copies = await self._plan(association)
+            if not self._destination.is_abandoned:
+                await self._send(copies)
+        except Exception as error:
+            if is_fatal_error(error):
+                raise
+            await self._store_failure(association, error)
+        else:
+            await self._store_success(association, SyncStatus.SYNCED if copies else SyncStatus.UNSYNCED)
+
+    async def _plan(self, association: Association) -> dict[str, SecretCopy]:
+        parts = self._parts
+        self._is_removed = association.is_removed or bool(self._destination.purged_at)
+        if self._is_removed:
+            return {}
+        mount = parts.mounts.get_by_accessor(association.accessor)
+        if mount is None:
+            trashed = (entry for entry in parts.mounts.trash.list_entries() if entry.expires > parts.now())
+            self._next_change = next(
+                (one.expires for one in trashed if one.mount.accessor == association.accessor), 0.0
+            )
+            self._is_removed = not self._next_change
+            return {}
+        engine = parts.router.get_route(mount).engine
+        if mount.tainted or not isinstance(engine, KVEngine):
+            raise Unavailable("the mount is being disabled or moved")
+        body, self._next_change = read_current_version(engine, association.path)
+        if body is None:
+            return {}
+        try:
+            return await parts.engine_work.run(plan_copies, self._destination, association, parts.namespace, body)
+        except BadRequest:
+            self._is_retried = False  # only a change can help, and that queues the association again
+            raise
+
+    async def _send(self, copies: dict[str, SecretCopy]) -> None:
+        tags = sorted(self._destination.tags.items())
+        digests = {name: compute_digest(repr((copy.value, tags))) for name, copy in copies.items()}
+        outdated, obsolete = await self._claim_names(copies, digests)
+        if not outdated and not obsolete:
+            return
+        client = await self._session.connect()
+        rejection: RequestError | None = None
+        for name in (*outdated, *obsolete):
+            try:
+                if name in copies:
+                    await client.put(name, copies[name].value, self._load_receipt(name))
+                    await self._update_remote(name, digest=digests[name])
+                else:
+                    await self._delete(client, name)
+            except (Unavailable, SystemRejected):
+                raise
+            except RequestError as error:  # one rejected key must not hold back the others
+                rejection = rejection or error
+        if rejection is not None:
+            raise rejection
+
+    async def _claim_names(self, copies: dict[str, SecretCopy], digests: dict[str, str]) -> tuple[list[str], list[str]]:
+        """Commit what is about to be sent. Return the names to write, and those to delete."""
+        store, key, outdated = self._store, self._key, []
+        with store.view.transaction() as tx:
+            association = store.get_association(key, self._secret_id, tx)
+            if association is None:
+                return [], []
+            is_resend = 0 < association.resend_at <= self._parts.now() + 0.001
+            for name in copies:
+                remote = store.claim_name(tx, key, name, self._secret_id)
+                if remote.digest != digests[name] or association.is_forced or is_resend:
+                    store.put_remote(tx, key, name, replace(remote, digest=""))
+                    outdated.append(name)
+            obsolete = [name for name in association.names if name not in copies]
+            for name in obsolete:
+                store.put_remote(tx, key, name, replace(store.claim_name(tx, key, name, self._secret_id), digest=""))
+            association = replace(
+                association,
+                names=association.names | {name: copy.key for name, copy in copies.items()},
+                is_forced=False,
+                is_sending=association.is_sending or bool(outdated or obsolete),
+                resend_at=0.0 if is_resend else association.resend_at,
+            )
+            store.put_association(tx, key, self._secret_id, association)
+        await tx.commit()
+        return outdated, obsolete
+
+    def _load_receipt(self, name: str) -> Receipt:
+        remote = self._store.get_remote(self._key, name)
+        return Receipt(dict(remote.receipt) if remote else {}, partial(self._store_receipt, name))
+
+    async def _store_receipt(self, name: str, values: dict[str, str]) -> None:
+        await self._update_remote(name, receipt=values)
+
+    async def _update_remote(self, name: str, **changes: object) -> None:
+        with self._store.view.transaction() as tx:
+            if (remote := self._store.get_remote(self._key, name, tx)) is not None:
+                self._store.put_remote(tx, self._key, name, replace(remote, **changes))
+        await tx.commit()
+
+    async def _delete(self, client: DestinationClient, name: str) -> None:
+        try:
+            await client.delete(name, self._load_receipt(name))
+        except ForeignSecret:
+            _log.warning("remote secret is not ours, not deleted", destination=self._key, name=name)
+        with self._store.view.transaction() as tx:
+            if (association := self._store.get_association(self._key, self._secret_id, tx)) is not None:
+                names = {other: key for other, key in association.names.items() if other != name}
+                self._store.put_association(tx, self._key, self._secret_id, replace(association, names=names))
+                self._store.put_remote(tx, self._key, name, None)
+        await tx.commit()
+
+    async def _store_success(self, planned: Association, status: SyncStatus) -> None:
+        store, now = self._store, self._parts.now()
+        with store.view.transaction() as tx:
+            association = store.get_association(self._key, self._secret_id, tx)
+            if association is None:
+                return
+            resend_at = now + RESEND_DELAY_SECONDS if planned.is_sending else association.resend_at
+            association = replace(association, error="", failures=0, is_sending=False, resend_at=resend_at)
+            if association.changes != planned.changes:  # it goes to the end of the queue, so that others get a turn
+                store.put_association(tx, self._key, self._secret_id, replace(association, due=now))
+            elif self._is_removed:
+                store.put_association(tx, self._key, self._secret_id, None)
+            else:
+                due = min(filter(None, (resend_at, self._next_change)), default=0.0)
+                store.put_association(
+                    tx, self._key, self._secret_id, replace(association, status=status, updated=now, due=due)
+                )
+        await tx.commit()
+        self._count(status)
+        if planned.status is SyncStatus.PENDING:
+            delay = self._parts.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
+            delay.observe(max(0.0, now - planned.updated) * 1000)
+
+    async def _store_failure(self, planned: Association, error: Exception) -> None:
+        store, now = self._store, self._parts.now()
+        status, backoff, message = classify_error(error)
+        with store.view.transaction() as tx:
+            association = store.get_association(self._key, self._secret_id, tx)
+            if association is None:
+                return
+            failures = association.failures + 1
+            retry_at = now + backoff.compute_delay(failures)
+            is_in_doubt = planned.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
+            association = replace(association, error=message, failures=failures, is_sending=is_in_doubt, due=now)
+            if association.changes == planned.changes:
+                due = min(filter(None, (retry_at if self._is_retried else 0.0, self._next_change)), default=0.0)
+                association = replace(association, status=status, updated=now, due=due)
+            store.put_association(tx, self._key, self._secret_id, association)
+        await tx.commit()
+        if isinstance(error, SystemUnreachable | SystemRejected):
+            self._session.retry_at = min(retry_at, now + OUTAGE_BACKOFF.max_seconds)
+        if status is not SyncStatus.PENDING:
+            self._count(status)
+            if message != planned.error:
+                _log.warning("secret not synced", destination=self._key, secret=self._secret_id, error=message)
+
+    def _count(self, status: SyncStatus) -> None:
+        labels = {"destination_type": self._destination.type, "status": status.value}
+        self._parts.metrics.counter("secrets_sync.deliveries", **labels).add()

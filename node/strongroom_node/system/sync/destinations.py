@@ -1,0 +1,239 @@
+"""`sys/sync/destinations`: create, read, list and delete the secret stores that secrets are synced to."""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
+from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sync.client import OWNER_TAG, VAULT_TAG, create_client
+from strongroom_node.sync.copies import check_template, select_template
+from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
+from strongroom_node.sync.network import parse_networks
+from strongroom_node.sync.records import SECRET_PATH, Destination
+from strongroom_node.sync.store import SyncStore
+from strongroom_node.system.sync.config import require_upgraded_cluster
+from strongroom_node.system.sync.task import compute_owner, wait_for_task
+from strongroom_storage.transaction import Transaction
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+DESTINATIONS_MAX: Final = 200
+"""Per namespace. A KV write queues its secret for each of them in one transaction, which takes up to 20 ms."""
+REMOVALS_CHECKED_MAX: Final = 256
+"""A destination with more associations than this needs `purge`, even if they are all being removed."""
+
+NAME_FIELD: Final = Text("Name of the destination.", max_length=128)
+_NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
+_MASK: Final = "*****"
+_RESERVED_TAGS: Final = frozenset({"", VAULT_TAG, OWNER_TAG})
+
+_OPTIONS: Final[Mapping[str, Field]] = {
+    "secret_name_template": Text("Template of the remote names.", max_length=4096),
+    "granularity": Text("secret-path syncs a secret as one JSON value, secret-key each key separately."),
+    "custom_tags": KeyValue("Tags of the remote secrets. On a PATCH, they are added to the existing ones."),
+    "tags_to_remove": StringList("Keys to remove from custom_tags."),
+    "purge": Bool("On deletion: first delete all associations and their remote secrets.", query=True),
+    "force_delete": Bool("On deletion: delete all associations, and leave their remote secrets.", query=True),
+}
+_RESPONSE: Final[Mapping[str, Field]] = {
+    "name": NAME_FIELD,
+    "type": Text("Type of the destination."),
+    "connection_details": AnyValue("The cloud's settings, with credentials masked."),
+    "options": AnyValue("secret_name_template, granularity_level and custom_tags."),
+}
+
+
+def require_destination(store: SyncStore, key: str, tx: Transaction | None = None) -> Destination:
+    """Return a destination. Raises NotFound."""
+    destination = store.get_destination(key, tx)
+    if destination is None:
+        raise NotFound(f"the sync destination {key} does not exist")
+    return destination
+
+
+def require_not_purged(destination: Destination) -> None:
+    """Raise BadRequest if a destination is being deleted."""
+    if destination.purged_at:
+        raise BadRequest(f"the sync destination {destination.key} is being deleted")
+
+
+def _describe(destination: Destination) -> dict[str, Any]:
+    fields = DESTINATION_TYPES[destination.type].fields
+    details = {name: _MASK if fields[name].secret else value for name, value in destination.settings.items()}
+    if "allowed_ports" in details:
+        details["allowed_ports"] = [int(port) for port in details["allowed_ports"]]
+    options = {
+        "secret_name_template": select_template(destination),
+        "granularity_level": destination.granularity,
+        "custom_tags": destination.tags,
+    }
+    data = {"name": destination.name, "type": destination.type, "connection_details": details, "options": options}
+    if destination.purged_at:
+        data["purge_initiated_at"] = format_micros(micros(destination.purged_at))
+    return data
+
+
+async def list_all(engine: "SystemEngine", _request: Request) -> Response | None:
+    """List the types that have destinations, with their names."""
+    keys, names = engine.parts.sync.list_destinations(), dict[str, list[str]]()
+    for key in keys:
+        kind, _, name = key.partition("/")
+        names.setdefault(f"{kind}/", []).append(name)
+    return (
+        Response(data={"keys": list(names), "key_info": names, "total_destinations": len(keys)})
+        if keys
+        else listing([])
+    )
+
+
+async def list_type(kind: DestinationType, engine: "SystemEngine", _request: Request) -> Response | None:
+    """List the destinations of one type."""
+    names = engine.parts.sync.view.list_page(f"destinations/{kind.name}")
+    return Response(data={"keys": names, "total_destinations": len(names)}) if names else listing([])
+
+
+def destination_exists(kind: DestinationType, engine: "SystemEngine", request: Request) -> bool:
+    """Return whether a write is an update."""
+    return engine.parts.sync.get_destination(f"{kind.name}/{request.get('name')}") is not None
+
+
+async def read_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+    """Return a destination without its credentials."""
+    destination = engine.parts.sync.get_destination(f"{kind.name}/{request.get('name')}")
+    if destination is None:
+        raise NotFound
+    return Response(data=_describe(destination))
+
+
+def _apply_fields(
+    kind: DestinationType, before: Destination, fields: Mapping[str, Any], *, is_patch: bool
+) -> Destination:
+    """Return the destination with the request's fields. Omitted fields keep their values. Raises BadRequest."""
+    names = [name for name, field in kind.fields.items() if not isinstance(field, Placeholder)]
+    settings = before.settings | {name: fields[name] for name in names if fields.get(name, _MASK) != _MASK}
+    tags = before.tags | fields.get("custom_tags", {}) if is_patch else fields.get("custom_tags", before.tags)
+    removed = set(fields.get("tags_to_remove", ()))
+    after = replace(
+        before,
+        settings={name: value for name, value in settings.items() if value},
+        template=fields.get("secret_name_template", before.template),
+        granularity=fields.get("granularity", before.granularity) or SECRET_PATH,
+        tags={key: value for key, value in tags.items() if key not in removed},
+    )
+    if len(after.tags) > kind.tags_max - 2:
+        raise BadRequest(f"custom_tags: {kind.title} allows {kind.tags_max} tags, of which two are built in")
+    if _RESERVED_TAGS.intersection(key.lower() for key in after.tags):
+        raise BadRequest(f'custom_tags: a key must not be empty, "{VAULT_TAG}" or "{OWNER_TAG}"')
+    parse_networks(after.settings)
+    check_template(after)
+    return after
+
+
+async def _resolve_location(engine: "SystemEngine", destination: Destination) -> str:
+    """Validate a destination's settings, and return where its secrets are. Raises BadRequest."""
+    client = await create_client(destination, compute_owner(engine, destination.key), engine.system)
+    await client.close()
+    return client.location
+
+
+async def write_destination(
+    kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
+) -> Response:
+    """Create or change a destination. Its associations are queued, so that new credentials and tags take effect."""
+    store, name = engine.parts.sync, request.get("name")
+    if not _NAME.fullmatch(name):
+        raise BadRequest('a destination\'s name consists of letters, digits and "_", with "-" and "." inside')
+    require_upgraded_cluster(store)
+    key = f"{kind.name}/{name}"
+    before = require_destination(store, key) if is_patch else store.get_destination(key)
+    after = _apply_fields(kind, before or Destination(type=kind.name, name=name), request.fields, is_patch=is_patch)
+    old_location = location = await _resolve_location(engine, after)
+    with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
+        old_location = await _resolve_location(engine, before) if before else location
+    with store.view.transaction() as tx:
+        current = store.get_destination(key, tx)
+        if (current and _strip_progress(current)) != (before and _strip_progress(before)):
+            raise BadRequest(f"the sync destination {key} was modified concurrently; check it and retry")
+        if current is None and len(store.list_destinations(tx)) >= DESTINATIONS_MAX:
+            raise BadRequest(f"a namespace has at most {DESTINATIONS_MAX} sync destinations")
+        if current is None or not store.list_associations(key, limit=1, tx=tx):
+            store.put_destination(tx, after)
+        elif location != old_location:
+            raise BadRequest(f"the destination has secrets in {old_location}; create another one for {location}")
+        else:
+            store.start_sweep(tx, after, is_forced=current.is_sweep_forced)
+    await tx.commit()
+    return Response(data=_describe(after))
+
+
+def _strip_progress(destination: Destination) -> Destination:
+    return replace(destination, sweep_after=None, is_sweep_forced=False)
+
+
+async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
+    """Delete a destination. Its task first removes the associations; the response describes it if that takes long."""
+    store, key = engine.parts.sync, f"{kind.name}/{request.get('name')}"
+    is_abandoned = bool(request.get("force_delete", False))
+    with store.view.transaction() as tx:
+        destination = store.get_destination(key, tx)
+        if destination is None:
+            return None
+        if not (request.get("purge", False) or is_abandoned or destination.purged_at):
+            _require_no_associations(store, tx, key)
+        if store.list_associations(key, limit=1, tx=tx):
+            is_abandoned = is_abandoned or destination.is_abandoned
+            store.start_sweep(tx, replace(destination, purged_at=engine.parts.now(), is_abandoned=is_abandoned))
+        else:
+            store.delete_destination(tx, key)
+    await tx.commit()
+    await wait_for_task(store, lambda: store.get_destination(key) is None, runs_while_paused=is_abandoned)
+    if (destination := store.get_destination(key)) is None:
+        await engine.sync_clients.evict(key)
+        return None
+    warning = "the destination is deleted once its remote secrets are; read its associations for their status"
+    return Response(data=_describe(destination), warnings=[warning])
+
+
+def _require_no_associations(store: SyncStore, tx: Transaction, key: str) -> None:
+    secret_ids = store.list_associations(key, limit=REMOVALS_CHECKED_MAX + 1, tx=tx)
+    associations = (store.get_association(key, secret_id, tx) for secret_id in secret_ids)
+    if len(secret_ids) > REMOVALS_CHECKED_MAX or any(one and not one.is_removed for one in associations):
+        raise BadRequest(
+            "store cannot be deleted because it is still managing secrets; "
+            "remove its associations, or set purge=true to delete them with their remote secrets"
+        )
+
+
+def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
+    return (
+        Path(
+            f"sync/destinations/{kind.name}", list=partial(list_type, kind), help=f"List the {kind.title} destinations."
+        ),
+        Path(
+            f"sync/destinations/{kind.name}/{{name}}",
+            fields={"name": NAME_FIELD, **kind.fields, **_OPTIONS},
+            read=partial(read_destination, kind),
+            update=partial(write_destination, kind),
+            patch=partial(write_destination, kind, is_patch=True),
+            delete=partial(delete_destination, kind),
+            exists=partial(destination_exists, kind),
+            answer=_RESPONSE,
+            help=f"Manage a destination that syncs secrets to {kind.title}.",
+        ),
+    )
+
+
+PATHS: Final = allow_in_namespaces(
+    Path("sync/destinations", list=list_all, help="List the sync destinations by type."),
+    *(path for kind in DESTINATION_TYPES.values() for path in _declare_paths(kind)),
+)

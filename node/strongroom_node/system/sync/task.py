@@ -1,0 +1,74 @@
+"""The task of one destination, which processes its queue on the active node. Only this task calls the cloud."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.sync.store import SyncStore, compute_digest
+from strongroom_node.system.sync.delivery import Delivery, DestinationSession
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+CONCURRENT_DELIVERIES_MAX: Final = 8
+"""At 100 ms for each call, this stays near the clouds' quotas of 10 to 50 writes a second."""
+PAUSED_POLL_SECONDS: Final = 60.0
+"""How often a destination with queued changes checks whether sync has been resumed."""
+
+RESPONSE_WAIT_SECONDS: Final = 15.0
+"""How long a request waits for the task: longer than a call's timeout, and than the task delay after a failover."""
+RESPONSE_POLL_SECONDS: Final = 0.02
+
+
+def compute_owner(engine: "SystemEngine", key: str) -> str:
+    """Return the value of a destination's owner tag. It survives a restore, and the destination's re-creation."""
+    return compute_digest(f"{engine.mount.uuid}/{key}")
+
+
+async def process_queue(engine: "SystemEngine", key: str) -> float | None:
+    """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
+    store, now = engine.parts.sync, engine.parts.now
+    while (destination := store.get_destination(key)) is not None:
+        if destination.sweep_after is not None:
+            with store.view.transaction() as tx:
+                store.continue_sweep(tx, key)
+            await tx.commit()
+            continue
+        due = [secret_id for at, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX) if at <= now() + 0.001]
+        if not due:
+            break
+        if store.get_config().disabled and not destination.is_abandoned:
+            return now() + PAUSED_POLL_SECONDS
+        session = DestinationSession(engine, destination, compute_owner(engine, key))
+        deliveries = (Delivery(session, secret_id).run() for secret_id in due)
+        for outcome in await asyncio.gather(*deliveries, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+        if session.retry_at:
+            return session.retry_at
+    await _finish_purge(engine, key)
+    with store.view.transaction() as tx:  # sees a change whose commit is still in flight
+        destination = store.get_destination(key, tx)
+        if destination is not None and destination.sweep_after is not None:
+            return now()
+        return next((at for at, _ in store.list_queue(key, 1, tx)), None)
+
+
+async def _finish_purge(engine: "SystemEngine", key: str) -> None:
+    store = engine.parts.sync
+    with store.view.transaction() as tx:
+        destination = store.get_destination(key, tx)
+        if destination is None or not destination.purged_at or store.list_associations(key, limit=1, tx=tx):
+            return
+        store.delete_destination(tx, key)
+    await tx.commit()
+    await engine.sync_clients.evict(key)
+
+
+async def wait_for_task(store: SyncStore, is_done: Callable[[], bool], *, runs_while_paused: bool = False) -> None:
+    """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(RESPONSE_WAIT_SECONDS):
+            while not is_done() and (runs_while_paused or not store.get_config().disabled):  # noqa: ASYNC110 -- reads the store
+                await asyncio.sleep(RESPONSE_POLL_SECONDS)

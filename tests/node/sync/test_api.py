@@ -1,0 +1,210 @@
+"""The API of `sys/sync`, and sync's part in mounts, namespaces and restores. One cloud stands for all."""
+
+import asyncio
+import math
+from dataclasses import replace
+
+import pytest
+from support.namespaces import create_namespaces
+
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
+
+pytestmark = pytest.mark.integration
+BASE = "sys/sync/destinations"
+KEYS = {"access_key_id": "AKIAIOSFODNN7EXAMPLE", "secret_access_key": "wJalr/K7M", "region": "us-east-1"}
+
+
+@pytest.fixture
+def kind():
+    return "azure-kv"
+
+
+async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, node, store):
+    data = (await node.ask("read", synced.path)).data
+    assert data["connection_details"] == store.settings | {"client_secret": "*****"}
+    assert data["options"] == {
+        "custom_tags": {},
+        "granularity_level": "secret-path",
+        "secret_name_template": "{{ .SecretPath }}",
+    }
+    listed = (await node.ask("list", BASE)).data
+    assert listed == {"keys": ["azure-kv/"], "key_info": {"azure-kv/": ["main"]}, "total_destinations": 1}
+    assert (await node.ask("list", f"{BASE}/azure-kv")).data["keys"] == ["main"]
+    secrets = (await node.ask("list", "sys/sync/associations")).data
+    assert (secrets["key_info"], secrets["total_associations"]) == (
+        {"kv/app": [{"mount": "kv/", "secret_path": "app"}]},
+        1,
+    )
+    by_path = (await node.ask("read", "sys/sync/associations/kv/app")).data
+    assert by_path["associated_destinations"]["azure-kv/main"]["sync_status"] == "SYNCED"
+    assert (await node.ask("read", "sys/sync/associations/destinations", mount="kv", secret_name="app")).data == by_path
+    assert (await node.ask("update", "sys/activation-flags/secrets-sync/activate")).data["activated"] == [
+        "secrets-sync"
+    ]
+    metrics = node.core.parts.metrics
+    assert metrics.counter("secrets_sync.deliveries", destination_type="azure-kv", status="SYNCED").value == 1
+
+
+async def test_the_default_name_has_the_accessor_and_only_valid_characters(sync, node, store):
+    await node.ask("patch", sync.path, secret_name_template="")
+    await sync.write("Shop/db_1", n=1)
+    entry = await sync.associate("Shop/db_1")
+    assert list(store.read_values()) == [entry["external_name"]] == [f"vault-kv-{entry['accessor'][3:]}-shop-db-1"]
+
+
+async def test_a_caller_that_may_not_read_a_secret_cannot_sync_it(sync, node, store):
+    await sync.write("app", n=1)
+    await sync.write("payroll", n=1)
+    await node.policy(
+        "sync", 'path "sys/sync/*" { capabilities = ["update"] }\npath "kv/data/app" { capabilities = ["read"] }'
+    )
+    token, path = await node.token("sync"), f"{sync.path}/associations/set"
+    for mount, name in (("kv", "payroll"), ("kv", "missing"), ("missing", "app")):
+        assert isinstance(await node.refusal("update", path, token, mount=mount, secret_name=name), PermissionDenied)
+    await node.ask("update", path, token, mount="kv", secret_name="app")
+    assert list(store.read_values()) == ["app"]
+
+
+@pytest.mark.parametrize(
+    ("mount", "name", "message"),
+    [
+        ("kv", "missing", "does not exist"),
+        ("cubbyhole", "app", "not a KV v2"),
+        ("kv", "a//b", "segments"),
+        ("kv", "A_b", "already synced"),
+    ],
+)
+async def test_an_invalid_association_is_rejected(sync, node, mount, name, message):
+    await sync.write("a/b", n=1)
+    await sync.write("A_b", n=2)
+    await sync.associate("a/b")
+    with pytest.raises(BadRequest, match=message):
+        await node.ask("update", f"{sync.path}/associations/set", mount=mount, secret_name=name)
+    assert len(await sync.read_entries()) == 1
+
+
+@pytest.mark.parametrize(
+    ("destination", "fields", "message"),
+    [
+        ("aws-sm", {"region": "s3.example.test"}, "region must be"),
+        ("aws-sm", {"secret_access_key": ""}, "set both"),
+        ("aws-sm", {"granularity": "word"}, "granularity must be"),
+        ("aws-sm", {"secret_name_template": "{{ .Nothing }}"}, "secret_name_template has no field"),
+        ("aws-sm", {"secret_name_template": "{{ random 8 }}"}, "random values"),
+        ("aws-sm", {"secret_name_template": "{{ .SecretPath }}", "granularity": "secret-key"}, "must use .SecretKey"),
+        ("aws-sm", {"custom_tags": {"strongroom-owner": "x"}}, "custom_tags"),
+        ("aws-sm", {"allowed_ipv4_addresses": "fd00::/8"}, "not an IPv4"),
+        ("aws-sm", {"allowed_ports": [8443]}, "must include 443"),
+        ("aws-sm", {"identity_token_audience": "x"}, "identity_token_audience"),
+        ("azure-kv", {"key_vault_uri": "https://shop.example.test"}, "key_vault_uri must be"),
+        ("gcp-sm", {"credentials": "{"}, "invalid credentials"),
+        (
+            "gcp-sm",
+            {"project_id": "p", "global_kms_key": "k", "replication_locations": "us-east1"},
+            "cannot be combined",
+        ),
+    ],
+)
+async def test_an_invalid_destination_is_rejected(node, destination, fields, message):
+    with pytest.raises(BadRequest, match=message):
+        await node.ask("update", f"{BASE}/{destination}/x", **(KEYS if destination == "aws-sm" else {}) | fields)
+    assert node.core.parts.sync.list_destinations() == []
+
+
+async def test_a_destination_with_secrets_cannot_move_and_is_deleted_only_with_purge(sync, node, store):
+    names = [f"app{number}" for number in range(40)]
+    for name in names:
+        await sync.write(name, n=1)
+    await asyncio.gather(*map(sync.associate, names))
+    with pytest.raises(BadRequest, match="create another one"):
+        await node.ask("patch", sync.path, key_vault_uri="https://other.vault.azure.net")
+    with pytest.raises(BadRequest, match="still managing secrets"):
+        await node.ask("delete", sync.path)
+    assert len(store.read_values()) == 40
+    await node.ask("delete", sync.path, purge=True)
+    assert (store.read_values(), node.core.parts.sync.view.walk()) == ({}, [])
+
+
+async def test_changes_stay_queued_while_sync_is_disabled(synced, node, store):
+    await node.ask("patch", "sys/sync/config", disabled="true", queue_capacity=1)
+    await synced.write("app", n=2)
+    await synced.write("db", n=1)
+    assert (await synced.settle(100), store.read_values()) == (["PENDING"], {"app": '{"n":1}'})
+    with pytest.raises(TooManyRequests, match="queue_capacity"):
+        await synced.associate("db")
+    await node.ask("delete", "sys/sync/config")
+    assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
+
+
+async def test_a_version_is_unsynced_at_its_deletion_time(synced, node, store):
+    await node.ask("update", "kv/metadata/app", delete_version_after="1h")
+    await synced.write("app", n=2)
+    assert await synced.settle(3599) == ["SYNCED"]
+    assert (await synced.settle(1), store.read_values()) == (["UNSYNCED"], {})
+
+
+async def test_remote_secrets_follow_their_mount_through_the_trash(synced, node, store):
+    await node.ask("delete", "sys/mounts/kv")
+    assert (await synced.settle(60), store.read_values()) == (["UNSYNCED"], {})
+    await node.ask("update", "sys/trash/mounts/kv")
+    assert (await synced.settle(), list(store.read_values())) == (["SYNCED"], ["app"])
+    await node.ask("delete", "sys/mounts/kv")
+    await synced.settle(60)
+    assert (await synced.settle(3600), store.read_values()) == ([], {})
+
+
+async def test_a_moved_mount_keeps_its_remote_names_and_a_moved_secret_is_unsynced(synced, node, store):
+    await node.ask("update", "sys/remount", "root", {"from": "kv", "to": "apps"})
+    await node.ask("update", "apps/data/app", data={"n": 2})
+    assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
+    await node.ask("update", "sys/move", "root", {"from": "apps/app", "to": "apps/web"})
+    assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
+
+
+async def test_everything_is_sent_again_after_a_restore(synced, node, store):
+    store.vault.secrets["app"].versions[-1]["value"] = "newer than the snapshot"
+    node.core.on_state_replaced()
+    async with asyncio.timeout(60):
+        while store.read_values() != {"app": '{"n":1}'}:
+            await asyncio.sleep(0.01)
+            await synced.settle(1)
+
+
+async def test_sync_waits_until_all_nodes_are_upgraded(node, monkeypatch):
+    monkeypatch.setattr(node.core.store.barrier, "all_read", lambda number: number < 3)
+    with pytest.raises(BadRequest, match="upgraded"):
+        await node.ask("update", f"{BASE}/aws-sm/x", **KEYS)
+
+
+async def test_a_namespace_syncs_with_its_own_credentials_and_then_sleeps(sync, node, store):
+    (namespace_id,) = await create_namespaces(node, "team")
+    tenant = await replace(sync, prefix="team/").create()
+    await tenant.write("app", n=1)
+    assert (await tenant.associate("app"))["sync_status"] == "SYNCED"
+    await tenant.write("app", n=2)
+    assert (await tenant.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
+    for _ in range(2):
+        await tenant.settle(60)
+    entry = node.core.namespaces.ledger.get(namespace_id)
+    assert (entry.leases_due, entry.periodic_due) == (math.inf, math.inf)
+
+    await sync.write("app", n=3)
+    assert (await sync.associate("app"))["sync_status"] == "CLIENT_SIDE_ERROR", "another namespace is another owner"
+    assert isinstance(await node.refusal("patch", "team/sys/sync/config", disabled=True), BadRequest | NotFound)
+    with pytest.raises(BadRequest, match="syncs secrets to a cloud"):
+        await node.ask("delete", "sys/namespaces/team")
+
+
+@pytest.mark.parametrize(
+    ("destination", "fields"),
+    [
+        ("aws-sm", {"region": "us-east-1", "role_arn": "arn:aws:iam::123456789012:role/sync"}),
+        ("azure-kv", {"key_vault_uri": "https://shop.vault.azure.net"}),
+        ("gcp-sm", {"project_id": "shop"}),
+    ],
+)
+async def test_only_the_root_namespace_may_use_the_nodes_identity(node, destination, fields):
+    await create_namespaces(node, "team")
+    await node.ask("update", f"{BASE}/{destination}/x", **fields)
+    with pytest.raises(BadRequest, match="only the root namespace"):
+        await node.ask("update", f"team/{BASE}/{destination}/x", **fields)

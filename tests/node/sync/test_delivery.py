@@ -1,0 +1,194 @@
+"""Secrets reach each cloud, follow their changes, survive its faults, and never replace another owner's secret."""
+
+import pytest
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.system.sync.delivery import RESEND_DELAY_SECONDS
+
+pytestmark = pytest.mark.integration
+only = lambda *kinds: pytest.mark.parametrize("kind", kinds)  # noqa: E731
+
+
+async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced, node, store):
+    assert store.read_values() == {"app": '{"n":1}'}
+    await synced.write("app", n=2, text="grüß")
+    assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2,"text":"grüß"}'})
+    await node.ask("delete", "kv/data/app")
+    assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
+    await node.ask("update", "kv/undelete/app", versions=[2])
+    assert (await synced.settle(), list(store.read_values())) == (["SYNCED"], ["app"])
+    await node.ask("delete", "kv/metadata/app")
+    assert (await synced.settle(), store.read_values()) == (["UNSYNCED"], {})
+    await synced.write("app", n=3)
+    assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":3}'})
+    assert (await synced.associate("app", "remove"))["sync_status"] == "UNSYNCED"
+    assert (await synced.read_entries(), store.read_values()) == ([], {})
+    await node.ask("delete", synced.path)
+    assert node.core.parts.sync.view.walk() == []
+
+
+async def test_an_unchanged_value_and_an_unassociated_secret_cause_no_call(synced, node):
+    calls = len(synced.cloud.requests)
+    await synced.write("app", n=1)
+    await synced.write("other", n=1)
+    await node.ask("update", "kv/config", max_versions=5)
+    await node.ask("update", "kv/metadata/app", custom_metadata={"team": "shop"})
+    assert (await synced.settle(), len(synced.cloud.requests)) == (["SYNCED"], calls)
+
+
+async def test_new_tags_reach_existing_secrets(synced, node, store):
+    await node.ask("patch", synced.path, custom_tags={"team": "shop"})
+    await synced.settle()
+    tags = store.read_tags("app")
+    assert tags["team"] == "shop"
+    assert tags["hashicorp_vault" if store.type == "gcp-sm" else "hashicorp:vault"] == ""
+
+
+async def test_each_key_is_a_secret_once_the_association_is_set_again(synced, node, store):
+    template = "{{ .SecretPath }}-{{ .SecretKey }}"
+    await node.ask("patch", synced.path, granularity="secret-key", secret_name_template=template)
+    await synced.write("app", user="web", ports=[1, 2])
+    await synced.settle()
+    assert list(store.read_values()) == ["app"]
+    await synced.associate("app")
+    assert store.read_values() == {"app-user": "web", "app-ports": "[1,2]"}
+    await synced.write("app", user="api")
+    await synced.settle()
+    assert store.read_values() == {"app-user": "api"}
+    assert [entry["sub_key"] for entry in await synced.read_entries()] == ["user"]
+
+
+async def test_a_secret_that_is_too_large_names_the_limit(synced, node, store):
+    await synced.write("app", text="x" * 70_000)
+    assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
+    assert "too large: it has 70011 bytes" in (await synced.read_entries())[0]["error"]
+    with pytest.raises(BadRequest, match=r"too large.* allows (25600|65536)"):
+        await synced.associate("app")
+    assert store.read_values() == {"app": '{"n":1}'}
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["SYNCED"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "value", "cause"), [("is_down", True, "unreachable"), ("throttle_every", 1, "throttled")]
+)
+async def test_an_outage_is_named_and_retried(synced, store, fault, value, cause):
+    setattr(synced.cloud, fault, value)
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
+    assert cause in (await synced.read_entries())[0]["error"]
+    setattr(synced.cloud, fault, 0)
+    assert (await synced.settle(60), store.read_values()) == (["SYNCED"], {"app": '{"n":2}'})
+    assert "error" not in (await synced.read_entries())[0]
+
+
+async def test_a_write_with_an_unknown_outcome_is_followed_by_one_more(synced, store):
+    synced.cloud.inject(store.write_call, status=500, is_after=True)
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
+    await synced.write("app", n=1)
+    assert (await synced.settle(1), store.read_values()) == (["SYNCED"], {"app": '{"n":1}'})
+    writes = len(synced.cloud.find_requests(store.write_call))
+    for _ in range(2):
+        await synced.settle(RESEND_DELAY_SECONDS)
+        assert len(synced.cloud.find_requests(store.write_call)) == writes + 1
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+async def test_a_creation_whose_response_is_lost_is_found_again(sync, store, is_removed):
+    if store.type == "gcp-sm":
+        store.allow_reading_tags()
+    sync.cloud.inject(store.create_call, status=500, is_after=True)
+    await sync.write("app", n=1)
+    assert (await sync.associate("app"))["sync_status"] == "EXTERNAL_SERVICE_ERROR"
+    await (sync.associate("app", "remove") if is_removed else sync.write("app", n=2))
+    await sync.settle(60)
+    assert store.read_values() == ({} if is_removed else {"app": '{"n":2}'})
+
+
+@pytest.mark.parametrize("may_read_tags", [False, True])
+async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, may_read_tags):
+    if may_read_tags:
+        store.allow_reading_tags()
+    store.create_foreign("app", "theirs")
+    await sync.write("app", n=1)
+    entry = await sync.associate("app")
+    assert (entry["sync_status"], "not known to be ours" in entry["error"]) == ("CLIENT_SIDE_ERROR", True)
+    assert (await sync.associate("app", "remove"))["sync_status"] == "UNSYNCED"
+    assert store.read_values() == {"app": "theirs"}
+
+
+async def test_a_foreign_secret_that_replaces_ours_stays(synced, store):
+    store.erase("app")
+    store.create_foreign("app", "theirs")
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
+    await synced.associate("app", "remove")
+    assert store.read_values() == {"app": "theirs"}
+
+
+async def test_a_secret_that_was_deleted_in_the_cloud_is_created_again(synced, store):
+    store.erase("app")
+    assert (await synced.associate("app"))["sync_status"] == "SYNCED"
+    assert store.read_values() == {"app": '{"n":1}'}
+
+
+async def test_a_recreated_destination_recognizes_its_secrets_by_their_tag(synced, node, store):
+    await node.ask("delete", synced.path, force_delete=True)
+    assert list(store.read_values()) == ["app"]
+    store.allow_reading_tags()
+    await node.ask("update", synced.path, **store.settings, secret_name_template="{{ .SecretPath }}")
+    await synced.write("app", n=2)
+    await synced.associate("app")
+    assert store.read_values() == {"app": '{"n":2}'}
+
+
+@only("aws-sm")
+async def test_aws_calls_use_the_session_of_an_assumed_role(synced, node):
+    await node.ask("patch", synced.path, role_arn="arn:aws:iam::123456789012:role/sync", external_id="shop-42")
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["SYNCED"]
+    (assumed,) = synced.cloud.find_requests("sts")
+    assert (assumed.form["Action"], assumed.form["ExternalId"]) == ("AssumeRole", "shop-42")
+    assert "x-amz-security-token" in synced.cloud.requests[-1].headers
+
+
+@only("azure-kv")
+async def test_azure_waits_for_the_deletion_and_recovery_of_our_secret_but_recovers_no_other(synced, node, store):
+    store.cloud.lag_seconds = 5
+    await synced.associate("app", "remove")
+    assert (await synced.associate("app"))["sync_status"] == "SYNCED"
+    store.create_foreign("db", "theirs")
+    store.vault.secrets["db"].is_deleted = True
+    await synced.write("db", n=1)
+    assert "purge" in (await synced.associate("db"))["error"]
+    assert list(store.read_values()) == ["app"]
+
+
+@only("azure-kv")
+async def test_new_credentials_retry_a_rejected_secret(synced, node, store):
+    await node.ask("patch", synced.path, client_secret="wrong-secret")
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
+    assert "wrong-secret" not in str(await synced.read_entries())
+    await node.ask("patch", synced.path, client_secret=store.settings["client_secret"])
+    assert await synced.settle() == ["SYNCED"]
+
+
+@only("gcp-sm")
+@pytest.mark.parametrize("call", ["PATCH", ":addVersion", ":destroy"])
+async def test_gcp_keeps_one_version_whichever_response_is_lost(synced, store, call):
+    synced.cloud.inject(call, status=503, is_after=True)
+    await synced.write("app", n=2)
+    await synced.settle()
+    assert await synced.settle(60) == ["SYNCED"]
+    assert [version.data for version in store.secrets["app"].versions if version.data] == [b'{"n":2}']
+
+
+@only("gcp-sm")
+async def test_gcp_secrets_have_the_replication_policy(sync, node, store):
+    await node.ask("patch", sync.path, locational_kms_keys={"us-east1": "projects/p/key"})
+    await sync.write("app", n=1)
+    await sync.associate("app")
+    replica = {"location": "us-east1", "customerManagedEncryption": {"kmsKeyName": "projects/p/key"}}
+    assert store.secrets["app"].replication == {"userManaged": {"replicas": [replica]}}
