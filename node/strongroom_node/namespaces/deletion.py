@@ -1,4 +1,4 @@
-"""Deletes a tainted namespace: its leases and external objects, then its data, and its name last, so that it can resume."""
+"""Deletes a tainted namespace: its leases and external objects, then its data, and last its name."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
