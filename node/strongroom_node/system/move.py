@@ -15,13 +15,14 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.move import SecretMover, is_copy_of
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import Bool, Int, Text
+from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_location import PATH_CHARACTERS_MAX, KVCaller, KVLocation, load_caller, resolve_location
 from strongroom_node.system.move_access import MoveAuthorizer
+from strongroom_node.system.move_readers import compare_readers
 from strongroom_node.system.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX
 from strongroom_storage.transaction import Transaction
@@ -190,7 +191,9 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         )
     data = {"from": source.path, "to": target.path, "already_copied": move.copied_count, "next": ""}
     if request.get("dry_run"):
-        return Response(data={**data, "secrets": move.size.secrets, "versions": move.version_count})
+        policies = await compare_readers(engine, caller, source, target, is_copy=move.mover.is_copy)
+        counts = {"secrets": move.size.secrets, "versions": move.version_count}
+        return Response(data={**data, **counts, "policies": policies})
     async with audit_accesses(parts.audit, caller, move.iter_accesses()):
         for location in (source, target):
             parts.mounts.require_live(location.engine.mount, location.path)
@@ -223,6 +226,7 @@ PATHS: Final = (
             "secrets": Int("Number of secrets that this request transferred, or that a dry run found."),
             "versions": Int("Number of their versions."),
             "already_copied": Int("Number of secrets that an earlier batched copy has left at the target."),
+            "policies": AnyValue("Of a dry run: the policies whose `read` changes, with name, gains and losses."),
             "next": Text("The cursor for `after`; empty when everything is transferred."),
         },
         help="Move or copy KV v2 secrets with all their versions.",

@@ -3,11 +3,12 @@
 import asyncio
 
 import pytest
-from support.kv_tools import create_token, dump_folder, get, list_records, put
+from support.kv_tools import build_policy, create_token, dump_folder, get, list_records, put
 
 from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RequestError
 from strongroom_node.system import move as move_module
+from strongroom_node.system import move_readers
 from strongroom_node.system.move import MoveSize
 
 MOVER = {
@@ -50,7 +51,7 @@ async def test_a_folder_arrives_with_all_versions_and_timestamps(node, team, tar
     record_count = len(list_records(node, "secret/"))
     plan = await move(node, target=target, copy=copy, dry_run=True)
     assert (plan["secrets"], plan["versions"], await dump_folder(node, target)) == (3, 13, {})
-    assert await move(node, target=target, copy=copy) == plan
+    assert await move(node, target=target, copy=copy) | {"policies": []} == plan
     assert await dump_folder(node, target) == team
     assert await dump_folder(node, "secret/team/") == (team if copy else {})
     assert await get(node, "secret/teammate") == "stays"
@@ -110,6 +111,34 @@ async def test_a_version_1_mount_must_be_upgraded_first(node, team):
     await node.ask("update", "sys/mounts/old/tune", options={"version": "2"})
     await move(node, "old/", "secret/old/")
     assert await get(node, "secret/old/a") == "v1"
+
+
+@pytest.mark.parametrize(
+    ("source", "copy", "expected"),
+    [
+        ("secret/team/", False, {"mixed": (2, 1), "shop": (3, 0), "team": (0, 3)}),
+        ("secret/team/", True, {"mixed": (2, 0), "shop": (3, 0)}),
+        ("secret/team/db", False, {"mixed": (0, 1), "shop": (1, 0), "team": (0, 1)}),
+    ],
+)
+async def test_the_plan_names_the_policies_that_gain_or_lose_access(node, team, source, copy, expected):
+    for name, rules in {
+        "team": {"secret/data/team/*": "read"},
+        "shop": {"secret/data/shop/*": "read"},
+        "mixed": {"secret/data/team/db": "read", "secret/data/shop/*": "read", "secret/data/shop/db": "deny"},
+        "both": {"secret/*": "read"},
+        "writer": {"secret/data/shop/*": "create"},
+    }.items():
+        await node.policy(name, build_policy(rules))
+    policies = (await move(node, source, copy=copy, dry_run=True))["policies"]
+    assert {one["name"]: (one["gains"], one["losses"]) for one in policies} == expected
+
+
+async def test_policies_are_compared_only_for_a_caller_of_sys_who_and_within_a_limit(node, team, monkeypatch):
+    for rules, expected in (({"sys/who": "update"}, None), ({"sys/who": "update sudo"}, [])):
+        assert (await move(node, token=await create_token(node, MOVER | rules), dry_run=True))["policies"] == expected
+    monkeypatch.setattr(move_readers, "COMPARISONS_MAX", 2)
+    assert (await move(node, dry_run=True))["policies"] is None
 
 
 async def test_a_move_needs_no_read_access(node, team):

@@ -29,6 +29,8 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
         context.streams.print_line(escape_controls(f"Plan: {verb} {_describe_transfer(plan)}."))
         if plan["already_copied"]:
             context.streams.print_line(f"Copied earlier: {format_count(plan['already_copied'], 'secret')}.")
+        for line in _describe_policies(plan["policies"]):
+            context.streams.print_line(escape_controls(line))
     result = {**plan, **_run_batches(context, doing, body, plan["secrets"])} if is_confirmed else plan
     if not is_table:
         print_value(
@@ -64,6 +66,17 @@ def _run_batches(context: Context, doing: str, body: dict[str, Any], total: int)
 def _describe_transfer(data: dict[str, Any]) -> str:
     secrets, versions = format_count(data["secrets"], "secret"), format_count(data["versions"], "version")
     return f"{secrets} with {versions} from {data['from']} to {data['to']}"
+
+
+def _describe_policies(policies: list[dict[str, Any]] | None) -> list[str]:
+    if policies is None:
+        return ["Policies were not compared: the token may not use `policy who`, or the folder is too large."]
+    return [
+        f'Policy "{policy["name"]}" will {phrase} to read {format_count(policy[field], "secret")}.'
+        for field, phrase in (("gains", "be able"), ("losses", "no longer be able"))
+        for policy in policies
+        if policy[field]
+    ]
 
 
 def _declare_command(verb: str, text: str) -> Command:
