@@ -174,8 +174,12 @@ class RequestCounter:
         home_id, process = entry.namespace or ROOT_ID, self._process
         if home_id == self._namespace_id:
             return self._get_token_counts(entry)
-        home_counts = process.get_counts(home_id, _build_caller(entry, ()))
-        process.increment(home_counts, ("", operation, is_allowed, PathKind.PREFIX))
+        cached = self._by_token.get(-id(entry))  # apart from the entry for the token's requests at home
+        if cached is None:
+            if len(self._by_token) >= TOKENS_MAX:
+                self._by_token.clear()
+            cached = self._by_token[-id(entry)] = process.get_counts(home_id, _build_caller(entry, ())), home_id, entry
+        process.increment(cached[0], ("", operation, is_allowed, PathKind.PREFIX))
         return process.get_counts(self._namespace_id, GUEST)
 
     def _get_token_counts(self, entry: TokenEntry) -> _Counts:
