@@ -295,7 +295,7 @@ profile: $(READY) ## Flame graph and cost of each step: W="kv-read encrypt"
 	@$(BENCH) profile $(W) $(ARGS)
 
 .PHONY: instructions
-instructions: $(READY) ## Count the instructions per request, which other load does not affect: W="kv-read encrypt"
+instructions: $(READY) ## Count the instructions per request and check their budget: W="kv-read encrypt+audit" (needs valgrind)
 	@$(BENCH) instructions $(W) $(ARGS)
 
 .PHONY: soak

@@ -1,92 +1,94 @@
-"""How many instructions a request takes on one node, as valgrind counts them: the same on a busy machine, where times are not.
+"""Count the instructions per request on one node, and check them against the budget. Other load does not affect them.
 
-What the node does by the clock is left out. It runs some fifty times slower meanwhile, so that a fault which only speed shows is not seen here.
+Work that the node does by the clock is left out, except for the delivery of audit records.
 """
 
 import argparse
-import re
 import shutil
 import subprocess
-import sys
 import tempfile
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from benchmarks.macro import rounds
-from benchmarks.macro.cases import EVERY, Case
-from benchmarks.macro.peers import OURS, Peer, add_configuration, running
+from benchmarks.macro import budget
+from benchmarks.macro.callgrind import CountedNode, run_counted_node
+from benchmarks.macro.cases import EVERY
+from benchmarks.macro.peers import add_configuration
 
-SERVER = Path(__file__).with_name("counted.py")
-USUAL = ("kv-read", "kv-write", "encrypt", "token-lookup")
-BY_THE_CLOCK = ":uv__run_timers"
-TOTAL = re.compile(r"^(?:totals|summary): (\d+)", re.MULTILINE)
-
-
-def control(peer: Peer, order: str) -> None:
-    subprocess.run(["callgrind_control", order, str(peer.pids[0])], capture_output=True, check=True)
+REPOSITORY = Path(__file__).parents[2]
+AUDIT_SUFFIX = "+audit"
 
 
-def counted(file: Path) -> int:
-    """The instructions in a callgrind file, without those of timers."""
-    found = TOTAL.search(file.read_text(errors="replace"))
-    command = ["callgrind_annotate", "--inclusive=yes", "--threshold=100", file]
-    shown = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    timers = [int(line.split()[0].replace(",", "")) for line in shown.splitlines() if BY_THE_CLOCK in line]
-    return int(found[1]) - max(timers, default=0) if found else 0
+def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the command line."""
+    parser = argparse.ArgumentParser(prog="instructions", description=__doc__)
+    parser.add_argument(
+        "cases",
+        nargs="*",
+        metavar="WORKLOAD",
+        help=f"one of {', '.join(EVERY)}; append {AUDIT_SUFFIX} for a file audit device; default: those with a budget",
+    )
+    parser.add_argument("--commit", help="count the server of this commit instead of the working tree")
+    parser.add_argument("--keep", metavar="FILE", help="leave FILE.WORKLOAD for callgrind_annotate")
+    parser.add_argument("--set-budget", action="store_true", help=f"write the counts to {budget.FILE.name}")
+    add_configuration(parser)
+    options = parser.parse_args(arguments)
+    if unknown := [case for case in options.cases if case.removesuffix(AUDIT_SUFFIX) not in EVERY]:
+        parser.error(f"no such workload: {', '.join(unknown)}")
+    if options.set_budget and (options.commit or options.configure):
+        parser.error("the budget is for the working tree in its default configuration")
+    return options
 
 
-def count(peer: Peer, folder: Path, name: str, seconds: float, keep: str) -> float:
-    """Thousands of instructions a request."""
-    orders = ["--zero", "--dump"]
+def export_commit(commit: str, folder: Path) -> Path:
+    """Write the files of a commit to a new folder and return it. Its server runs with the installed dependencies."""
+    archive = subprocess.run(["git", "-C", REPOSITORY, "archive", commit], stdout=subprocess.PIPE, check=False)
+    if archive.returncode:
+        raise SystemExit(f"cannot export the commit {commit}")
+    folder.mkdir()
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
 
-    def mark() -> float:
-        control(peer, orders.pop(0))
-        return 0.0
 
-    case = Case(name)
-    requests = EVERY[name].requests(peer, peer.token, case.value_bytes)
-    control(peer, "--instr=on")
-    result = rounds.play(peer.targets(case.to), requests, mark, seconds, connections=case.connections)
-    control(peer, "--instr=off")
-    rounds.figures(result)
-    files = [file for file in folder.glob("callgrind.*") if file.stat().st_size]
-    total = sum(map(counted, files))
-    for file in files:
-        file.rename(f"{keep}.{name}") if keep else file.unlink()
-    return total / float(result["requests"]) / 1000
+def count_cases(node: CountedNode, cases: Sequence[str]) -> Iterator[tuple[str, float]]:
+    """Yield each case with its instructions per request, the audited cases last."""
+    workloads = dict.fromkeys(case.removesuffix(AUDIT_SUFFIX) for case in cases)
+    requests = {workload: node.prepare_workload(workload) for workload in workloads}
+    audited_cases = [case for case in cases if case.endswith(AUDIT_SUFFIX)]
+    node.start_counting()
+    for case in cases:
+        if case not in audited_cases:
+            yield case, node.count_instructions(requests[case], is_audited=False)
+    if audited_cases:
+        node.peer.enable_audit()
+    for case in audited_cases:
+        yield case, node.count_instructions(requests[case.removesuffix(AUDIT_SUFFIX)], is_audited=True)
 
 
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="instructions", description=__doc__)
-    parser.add_argument(
-        "workload", nargs="*", metavar="WORKLOAD", help=f"of {', '.join(EVERY)}; default: {', '.join(USUAL)}"
-    )
-    parser.add_argument("--seconds", type=float, default=8.0, help="length of each count")
-    parser.add_argument("--keep", default="", metavar="FILE", help="leave FILE.WORKLOAD for callgrind_annotate")
-    parser.add_argument("--audit", action="store_true", help="with a file audit device")
-    add_configuration(parser)
-    options = parser.parse_args(arguments)
-    if unknown := set(options.workload) - set(EVERY):
-        parser.error(f"no such workload: {', '.join(unknown)}")
+    options = parse_options(arguments)
     if shutil.which("callgrind_control") is None:
-        raise SystemExit("valgrind is missing; it is in a package of this name")
+        raise SystemExit("valgrind is missing; install the package of that name")
+    committed, platform = budget.load_budget(), budget.describe_platform()
+    limits = {} if options.commit or options.configure or options.set_budget else committed.instructions
+    if limits and platform != committed.platform:
+        print(f"The budget is NOT CHECKED: it holds for {committed.platform}, and this is {platform}.")
+        limits = {}
+    counts: dict[str, float] = {}
     with tempfile.TemporaryDirectory(prefix="strongroom-instructions-") as name:
         folder = Path(name)
-        counter = (
-            "valgrind",
-            "-q",
-            "--tool=callgrind",
-            "--instr-atstart=no",
-            f"--callgrind-out-file={folder}/callgrind.%p",
+        source = export_commit(options.commit, folder / "source") if options.commit else REPOSITORY
+        with run_counted_node(source, folder, options.configure) as node:
+            for case, count in count_cases(node, options.cases or list(committed.instructions)):
+                counts[case] = count
+                print(budget.format_count(case, count, limits.get(case)), flush=True)
+                if options.keep:
+                    shutil.copy(node.last_profile, f"{options.keep}.{case}")
+    if options.set_budget:
+        budget.save_budget(committed.replace_counts(platform, counts))
+    if exceeded := budget.find_exceeded(counts, limits):
+        raise SystemExit(
+            f"More than {budget.TOLERANCE:.0%} over budget: {', '.join(exceeded)}. Remove the added cost, or raise the"
+            " budget with `make instructions ARGS=--set-budget` and give the reason in the commit message."
         )
-        configuration = f"workers = 0\n{options.configure}"
-        with ExitStack() as stack:
-            command = (*counter, sys.executable, str(SERVER))
-            peer = stack.enter_context(running(OURS, folder / "node", 1, configuration, command))
-            if options.audit:
-                stack.enter_context(peer.audited())
-            for workload in options.workload or USUAL:
-                thousands = count(peer, folder, workload, options.seconds, options.keep)
-                print(f"{workload:<14} {thousands:>8.1f} thousand instructions a request", flush=True)
     return 0

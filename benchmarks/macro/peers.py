@@ -73,7 +73,7 @@ class Peer:
         return [(node.host, self.tls_ports[node.name] if tls else node.port) for node in nodes]
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
-        return self.cluster.root(self.cluster.leader(), method, path, body).body
+        return self.cluster.root(self.cluster.leader(), method, path, body, seconds=PATIENCE_SECONDS).body
 
     def send(self, workload: Workload, size: int) -> None:
         self.send_all(workload.requests(self, self.cluster.token, size))
@@ -104,29 +104,32 @@ class Peer:
         made = self.ask("POST", "auth/token/create", {"policies": ["bench"], "ttl": "24h", "no_parent": True})
         self.token = made["auth"]["client_token"]
 
+    def enable_audit(self) -> None:
+        """Enable a file audit device. Raises AuditMissing."""
+        body = {"type": "file", "options": {"file_path": str(self.audit_log)}}
+        response = self.cluster.leader().ask("POST", AUDIT, body, self.cluster.token, seconds=PATIENCE_SECONDS)
+        if response.status >= 300:
+            raise AuditMissing(json.dumps(response.body))
+
     @contextmanager
     def audited(self) -> Iterator[None]:
         """With a file device, for the length of the block. Raises AuditMissing."""
-        leader = self.cluster.leader()
-        body = {"type": "file", "options": {"file_path": str(self._audit_log)}}
-        answer = leader.ask("POST", AUDIT, body, self.cluster.token)
-        if answer.status >= 300:
-            raise AuditMissing(json.dumps(answer.body))
+        self.enable_audit()
         try:
             yield
         finally:
             self.ask("DELETE", AUDIT)
-            for written in self.cluster.folder.glob(f"{self._audit_log.name}*"):
+            for written in self.cluster.folder.glob(f"{self.audit_log.name}*"):
                 written.unlink()
 
     @property
-    def _audit_log(self) -> Path:
+    def audit_log(self) -> Path:
         return self.cluster.folder / "audit.log"
 
     def rotate_audit_log(self) -> None:
         """As logrotate does it; only the newest two are kept."""
-        if self._audit_log.exists():
-            self._audit_log.replace(self._audit_log.with_suffix(".log.1"))
+        if self.audit_log.exists():
+            self.audit_log.replace(self.audit_log.with_suffix(".log.1"))
             os.kill(self.pids[0], signal.SIGHUP)
 
 
