@@ -87,3 +87,7 @@ class StoreLocked(StorageError):
 
 class TransactionClosed(StorageError):
     """A transaction was used outside its `with` block, or committed before the block ended."""
+
+
+class WriteFenced(StorageError):
+    """Another site writes this record, or this site is installing a copy of its state. Nothing was written."""

@@ -56,7 +56,7 @@ class Transaction:
 
     def __init__(self, barrier: "Barrier", prefix: str, work: _Work | None = None) -> None:
         if work is None:
-            barrier.admit()
+            barrier.admit(prefix)
         self._barrier = barrier
         self._prefix = prefix
         self._work = work or _Work()

@@ -104,10 +104,10 @@ class Fence:
     def view(self, prefix):
         return StorageView(self, prefix)
 
-    def admit(self):
+    def admit(self, prefix):
         if self._node.world.active is not self._node:
             raise NotActive("another node is active")
-        self._barrier.admit()
+        self._barrier.admit(prefix)
 
 
 class Node(TokenHarness):

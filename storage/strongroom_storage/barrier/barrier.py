@@ -10,6 +10,7 @@ from strongroom_storage.barrier import frame
 from strongroom_storage.barrier.keys import STALE_ROOT_KEY_MESSAGE, BarrierKeys
 from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.stored_keyring import StoredKeyring
+from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.entry import (
     BODY_OFFSET,
     FLAGS_BARRIER,
@@ -55,7 +56,8 @@ class Barrier:
         self.on_tenant_write: Callable[[Transaction], None] = lambda _tx: None
         """Runs at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
-        self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read)
+        self.fence = WriteFence()
+        self.keyring = StoredKeyring(backend, log, self.keys, clock, all_read, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
         self._transactions = 0
@@ -110,6 +112,7 @@ class Barrier:
         Raises KeyInvalid for a path outside of core/seal..., core/recovery... and core/hsm/...
         """
         self._log.admit()
+        self.fence.check_keys(path.encode() for path in records)
         return await self._log.submit(build_plain_operations(records))
 
     # Interface for views and transactions
@@ -154,26 +157,33 @@ class Barrier:
             return FrameInvalid("a record is of another kind than its key")
         return KeyTermUnknown(f"the keyring holds no key term {frame.read_frame_term(record, BODY_OFFSET)}")
 
-    def admit(self) -> None:
-        """Raise BarrierSealed, NotActive, LogBusy or LogFailed if a transaction may not be opened."""
+    def admit(self, prefix: str = "") -> None:
+        """Raise BarrierSealed, WriteFenced, NotActive, LogBusy or LogFailed if a view may not open a transaction."""
         self.require_unsealed()
+        if self.fence.prefixes is not None:
+            self.fence.check_view(prefix)
         if self._is_blind:
             raise LogBusy("writes from before the barrier was sealed are still in flight")
         self.keys.require_current()
         self._log.admit()
 
-    def submit(self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = ()) -> WriteFuture:
-        """Encrypt and queue one transaction. Raises BarrierSealed or KeyTermExhausted without queuing anything.
+    def submit(
+        self, writes: Mapping[bytes, bytes | None], decoded: Sequence[Decoded] = (), shipped: Sequence[Operation] = ()
+    ) -> WriteFuture:
+        """Encrypt and queue one transaction, or raise BarrierSealed, WriteFenced or KeyTermExhausted.
 
         The objects in `decoded` update the cache once the transaction is applied, which saves decoding them again.
+        `shipped` holds another site's operations, which are already encrypted and commit together with the writes.
         """
         seal_record = self.keys.seal_record
         if seal_record is None:
             raise BarrierSealed("the barrier is sealed")
+        if self.fence.prefixes is not None:
+            self.fence.check_keys(writes)
         operations: list[Operation] = [
             (key, None if value is None else seal_record(key, value)) for key, value in writes.items()
         ]
-        committed = self._log.submit(operations)
+        committed = self._log.submit([*shipped, *operations] if shipped else operations)
         self._transactions += 1
         self._unsettled += 1
         writer = self._transactions

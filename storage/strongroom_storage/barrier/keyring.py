@@ -80,16 +80,29 @@ class Keyring:
 
     def encrypt(self, root_key: bytes, path: bytes) -> bytes:
         """Encrypt the keyring with the root key. The layout is: format version (1) | nonce | ciphertext | tag."""
+        return bytes([VERSION]) + AEAD(root_key).seal(self.encode(), path)
+
+    def encode(self) -> bytes:
+        """Encode the keyring with its keys in plaintext. The caller must encrypt the result."""
         terms = [[t.term, t.key.reveal(), t.installed, t.encryptions] for t in self.terms]
         rotation = [self.rotation.operations_max, self.rotation.interval_seconds, self.rotation.is_enabled]
-        return bytes([VERSION]) + AEAD(root_key).seal(codec.pack({"terms": terms, "rotation": rotation}), path)
+        return codec.pack({"terms": terms, "rotation": rotation})
+
+    def extends(self, other: "Keyring") -> bool:
+        """Return whether this keyring has every term of another, with the same key."""
+        keys = {term.term: term.key for term in self.terms}
+        return all(keys.get(term.term) == term.key for term in other.terms)
 
     @classmethod
     def decrypt(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
         """Decrypt the output of `encrypt`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
             raise StoreCorrupt(f"the keyring has a format this program does not know; it knows {VERSION}")
-        plain = AEAD(root_key).open(sealed, path, 1)
+        return cls.decode(AEAD(root_key).open(sealed, path, 1))
+
+    @classmethod
+    def decode(cls, plain: bytes) -> Self:
+        """Decode the output of `encode`. Raises StoreCorrupt."""
         try:
             stored = codec.unpack(plain)
             terms = tuple(KeyTerm(int(t), SecretBytes(k), float(i), int(n)) for t, k, i, n in stored["terms"])

@@ -11,6 +11,7 @@ from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
 from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
 from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.root_key_transfer import HANDED_OVER, SUCCESSOR_KEY, build_successor_record
+from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, encode_value_key
@@ -43,7 +44,9 @@ class StoredKeyring:
         keys: BarrierKeys,
         clock: Callable[[], float],
         all_read: Callable[[int], bool],
+        fence: WriteFence,
     ) -> None:
+        self._fence = fence
         self._backend = backend
         self._log = log
         self._keys = keys
@@ -78,14 +81,24 @@ class StoredKeyring:
     async def set_rotation(self, rotation: RotationConfig) -> None:
         """Store a new rotation configuration. Raises ValueError if it is invalid."""
         async with self._lock:
+            self._fence.require_open()
             await self._replace(replace(self._keys.require_keyring(), rotation=rotation.validate()))
 
     async def rotate(self) -> int:
         """Add a new active key term and return its number. Older terms still decrypt."""
         async with self._lock:
+            self._fence.require_open()
             keyring = self._keys.require_keyring().with_new_term(random_bytes(KEY_BYTES), self._clock())
             await self._replace(keyring)
             return keyring.active.term
+
+    async def adopt(self, keyring: Keyring) -> bool:
+        """Store another site's keyring under this site's root key. Return False if it lacks a key that is in use."""
+        async with self._lock:
+            if self._fence.prefixes is None or not keyring.extends(self._keys.require_keyring()):
+                return False
+            await self._replace(keyring)
+            return True
 
     async def rekey(
         self,
@@ -98,14 +111,13 @@ class StoredKeyring:
         The new term is needed because anyone who had the old root key can read the terms stored under it. `plain`
         records stay readable while sealed; `renewed` records are encrypted under the new term. Other members must
         already have received the `successor`. Once the write is queued, cancellation is deferred until it completes.
+        Behind a write fence no term is added, because another site numbers the terms.
         """
         keys = self._keys
         async with self._lock:
-            keyring = (
-                keys.require_keyring()
-                .with_counts(keys.get_encryption_counts())
-                .with_new_term(random_bytes(KEY_BYTES), self._clock())
-            )
+            keyring = keys.require_keyring().with_counts(keys.get_encryption_counts())
+            if self._fence.prefixes is None:
+                keyring = keyring.with_new_term(random_bytes(KEY_BYTES), self._clock())
             record = None if self._all_read(HANDED_OVER) else build_successor_record(keys.by_term, root_key)
             keys.expect_root_key(root_key)
             await self._store_keyring(
@@ -156,6 +168,7 @@ class StoredKeyring:
             raise RootKeyInvalid("the root key has a wrong length")
         self._keys.require_current()
         self._log.admit()
+        self._fence.check_keys([KEYRING_KEY, *(key for key, _ in more)])
         replacements = self._keys.replacements
         body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
         stored = self._log.submit([(KEYRING_KEY, body), *more])

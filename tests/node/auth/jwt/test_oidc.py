@@ -76,7 +76,7 @@ async def test_beginning_leaves_nothing_behind(people, provider):
 
 
 async def test_any_node_begins_a_login_and_the_active_one_ends_it(people, provider, monkeypatch):
-    def admit():
+    def admit(_prefix):
         raise NotActive("this node is a standby")
 
     with monkeypatch.context() as standby:

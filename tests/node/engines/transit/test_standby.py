@@ -21,7 +21,7 @@ async def standby(transit, store, monkeypatch):
     transit.text = await transit.encrypt(b"hi")
     transit.signature = (await transit.post("sign/e", input="aGk="))["signature"]
 
-    def admit():
+    def admit(_prefix):
         raise NotActive("this node is a standby")
 
     monkeypatch.setattr(store.barrier, "admit", admit)
@@ -98,7 +98,7 @@ async def test_what_writes_after_all_ends_before_anything_is_made(standby, monke
 
 
 async def test_a_standby_makes_no_wrapping_key(transit, store, monkeypatch):
-    def admit():
+    def admit(_prefix):
         raise NotActive("this node is a standby")
 
     monkeypatch.setattr(store.barrier, "admit", admit)
