@@ -10,12 +10,13 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.history import CommittedEntry, JournalReader, LogHistory
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 from strongroom_storage.errors import StoreCorrupt
-from strongroom_storage.files import sync_directory
+from strongroom_storage.files import free_bytes, sync_directory
 
 _log = structlog.get_logger("strongroom.checkpoint")
 
@@ -51,6 +52,7 @@ class Checkpointer:
         bytes_min: int = JOURNAL_BYTES_MIN,
         entries_min: int = 0,
         pace: SyncSpeed | None = None,
+        decode_entry: Callable[[int, int, bytes], CommittedEntry] = CommittedEntry,
     ) -> None:
         self._folder = folder
         self._backend = backend
@@ -65,6 +67,8 @@ class Checkpointer:
         self._running: asyncio.Future[bool] | None = None
         self._is_stopping = False
         self._again_at = 0.0
+        self.history = LogHistory(machine, JournalReader(journal, decode_entry))
+        """The entries of the journal. Compaction leaves what it retains."""
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
@@ -104,8 +108,14 @@ class Checkpointer:
             _log.info("checkpoint made", index=index)
             self._due = written + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._due_index = index + self._entries_min
-            paths = self._journal.drop_segments_before(index + 1)
+            paths = self._journal.drop_segments_before(index + 1, self._compute_keep_bytes())
             self._executor.submit(_delete_files, paths)
+
+    def _compute_keep_bytes(self) -> int:
+        """Return how much of the journal to retain: at most half of the space that it and free space take together."""
+        if not self.history.keep_bytes:
+            return 0
+        return min(self.history.keep_bytes, (free_bytes(self._folder) + self._journal.size_bytes) // 2)
 
 
 def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:

@@ -31,3 +31,7 @@ class JournalCorrupt(ClusterError):
 
 class JournalFull(ClusterError):
     """The disk has no space for an entry. The entry is not in the journal, and the write may be retried."""
+
+
+class LogTruncated(ClusterError):
+    """The log no longer has the requested entries: they were compacted, or the state was replaced after them."""

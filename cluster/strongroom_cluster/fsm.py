@@ -1,6 +1,6 @@
 """The state machine, which applies commands to a backend. The same log always produces the same bytes."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from struct import Struct
 from typing import Final
 
@@ -40,6 +40,8 @@ class StateMachine:
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self.traces = RequestTraces()
+        self.on_entry: Callable[[int, int, bytes | None], None] | None = None
+        """Receives the index, term and command of each applied entry; None as the command for a replaced store."""
         self.applied_index: int
         self.applied_term: int
         self.reload()
@@ -49,6 +51,8 @@ class StateMachine:
         record = self.backend.get(APPLIED_KEY)
         self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED.unpack(record)
         self.traces.discard_all()
+        if self.on_entry is not None:
+            self.on_entry(self.applied_index, self.applied_term, None)
 
     def apply(self, index: int, term: int, command: bytes) -> None:
         """Apply the command at `index`, which must follow the last one.
@@ -72,7 +76,7 @@ class StateMachine:
             record = self.backend.get(counter)
             count = 0 if record is None else INDEX.unpack(record)[0]
             changes.append((counter, INDEX.pack(count + 1)))
-        self.advance(index, term, changes)
+        self.advance(index, term, changes, command)
         if suspects:
             self.traces.record_applied(index, keys)
 
@@ -81,12 +85,14 @@ class StateMachine:
         self.advance(index, term)
         self.traces.on_new_leader(term)
 
-    def advance(self, index: int, term: int, changes: Iterable[Change] = ()) -> None:
+    def advance(self, index: int, term: int, changes: Iterable[Change] = (), command: bytes = b"") -> None:
         """Apply `changes`, if any, and record `index` as applied, in one atomic step."""
         if index != self.applied_index + 1:
             raise ValueError(f"entry {index} does not follow {self.applied_index}")
         self.backend.apply([*changes, (APPLIED_KEY, _APPLIED.pack(index, term))])
         self.applied_index, self.applied_term = index, term
+        if self.on_entry is not None:
+            self.on_entry(index, term, command)
 
 
 def list_generation_classes(keys: Iterable[bytes]) -> set[bytes]:

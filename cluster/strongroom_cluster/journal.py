@@ -216,10 +216,21 @@ class FileJournal:
                 yield JournalEntry(index, header.term, data)
             at += header.record_bytes
 
-    def drop_segments_before(self, index: int) -> list[Path]:
-        """Drop the segments whose entries are all below `index`. The caller deletes the returned files in order."""
+    def find_segment(self, index: int) -> Path | None:
+        """Return the file that holds an entry, or None if it was dropped. Safe during a sync on another thread."""
+        return next((segment.path for segment in self._segments[::-1] if segment.first <= index), None)
+
+    def drop_segments_before(self, index: int, keep_bytes: int = 0) -> list[Path]:
+        """Drop the segments whose entries are all below `index`, as long as `keep_bytes` of the journal remain.
+
+        The caller deletes the returned files in order.
+        """
         forgotten: list[Path] = []
+        surplus = self.size_bytes - keep_bytes
         while len(self._segments) > 1 and self._segments[1].first <= index:
+            surplus -= self._segments[0].end - HEADER_BYTES
+            if surplus < 0:
+                break
             forgotten.append(self._segments.pop(0).path)
         return forgotten
 

@@ -16,7 +16,9 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
+from strongroom_cluster.history import LogHistory
 from strongroom_cluster.membership import Members
+from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 
@@ -126,6 +128,15 @@ class NodeStore(Protocol):
     @property
     def applied_index(self) -> int:
         """Return the index of the last applied change."""
+        ...
+
+    @property
+    def history(self) -> LogHistory:
+        """Return the committed commands, which can be read from an index."""
+        ...
+
+    def open_read_view(self) -> tuple[ReadView, int, int]:
+        """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
         ...
 
     @property

@@ -13,11 +13,12 @@ from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.history import LogHistory
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, MemoryJournal
-from strongroom_cluster.local import LocalLog
+from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory, StoreSource
-from strongroom_storage.backend import Backend
+from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
@@ -76,10 +77,16 @@ class LocalStore:
     """The storage of a single node. Create it with `open_store`, call `start` before use and `close` after."""
 
     def __init__(
-        self, backend: Backend, log: LocalLog, clock: Callable[[], float], files: StoreFiles | None = None
+        self,
+        backend: LMDBBackend | InmemBackend,
+        log: LocalLog,
+        history: LogHistory,
+        clock: Callable[[], float],
+        files: StoreFiles | None = None,
     ) -> None:
         self.backend = backend
         self.log = log
+        self.history = history
         self.group = GroupCommit(log, shortage=lambda: _SHORTAGE)
         self.barrier = Barrier(backend, self.group, clock)
         self._files = files
@@ -94,6 +101,10 @@ class LocalStore:
     def shared_backend(self) -> LMDBBackend | None:
         """Return the backend that other processes may map, or None for an in-memory store."""
         return None if self._files is None else self._files.backend
+
+    def open_read_view(self) -> tuple[ReadView, int, int]:
+        """Return a point-in-time view, readable on another thread, with the index and term of its last entry."""
+        return self.backend.open_read_view(), self.applied_index, TERM
 
     async def start(self) -> None:
         """Replay the journal and accept writes. Raises StoreCorrupt if the journal is corrupt."""
@@ -133,7 +144,8 @@ def open_store(
     """
     if path is None:
         memory = InmemBackend()
-        return LocalStore(memory, LocalLog(MemoryJournal(), StateMachine(memory), on_failure), clock)
+        machine = StateMachine(memory)
+        return LocalStore(memory, LocalLog(MemoryJournal(), machine, on_failure), LogHistory(machine), clock)
     directory = StoreDirectory(path)
     try:
         backend, journal = _open_files(directory)
@@ -147,7 +159,7 @@ def open_store(
     log = LocalLog(journal, machine, on_failure)
     checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, pace=log.pace)
     log.after_apply(checkpointer.after_apply)
-    return LocalStore(backend, log, clock, StoreFiles(directory, backend, journal, checkpointer))
+    return LocalStore(backend, log, checkpointer.history, clock, StoreFiles(directory, backend, journal, checkpointer))
 
 
 def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:

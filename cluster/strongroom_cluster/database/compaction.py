@@ -41,6 +41,8 @@ class LogCompactor:
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
+        self.get_keep_bytes: Callable[[], int] = int
+        """Returns how much of the log must stay for `LogHistory`."""
         self._database = database
         self._copy = copy
         self._states = states
@@ -99,7 +101,9 @@ class LogCompactor:
             read_view.close()
         await self._states.commit(session, made)
         self._begins_at = applied
-        await self._states.delete_obsolete(session, position.index, self._trailing_entries, self._log_bytes_min)
+        keep_bytes = self.get_keep_bytes()
+        entries = position.index if keep_bytes else self._trailing_entries
+        await self._states.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:

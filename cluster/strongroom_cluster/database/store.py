@@ -8,6 +8,7 @@ from pathlib import Path
 
 from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.history import DatabaseReader
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import LocalCopy, open_backend
 from strongroom_cluster.database.log import DatabaseLog
@@ -17,6 +18,7 @@ from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.history import LogHistory
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
@@ -74,6 +76,8 @@ class DatabaseStore:
         self.peering = PeerConnections(settings.host, settings.port, None, answer, lambda _node: True)
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces
+        self._reader = DatabaseReader(database)
+        self.history = LogHistory(copy.machine, self._reader)
         self._files = files
         self._copy = copy
         self._database = database
@@ -160,6 +164,7 @@ class DatabaseStore:
         self._is_closed = True
         await self.leave()
         await self.log.close()
+        self._reader.close()
         await self.settings.dialect.close()
         self.barrier.seal()
         self._states.close()
@@ -224,4 +229,6 @@ def open_database_store(
             copy.replace(file, is_restored=session is None)
 
     log = DatabaseLog(database, copy, lead, settings.node_id, on_failure, load, cleaning)
-    return DatabaseStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)
+    store = DatabaseStore(settings, StoreFiles(directory, backend), copy, database, log, answer, clock, states)
+    cleaning.get_keep_bytes = lambda: store.history.keep_bytes
+    return store

@@ -23,6 +23,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.history import LogHistory, decode_typed_entry
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
@@ -50,6 +51,7 @@ from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
 from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.certificates import NodeCredentials
@@ -69,8 +71,9 @@ Clock = Callable[[], float]
 _FAREWELL_SECONDS: Final = 5.0
 
 # The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
-# its certificate. A node whose certificate its peers no longer trust would never learn about the new CA.
-_NEEDED_FIRST: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities")
+# its certificate. A node whose certificate its peers no longer trust would never learn about the new CA. A primary
+# must also know its secondaries, which it queries before it serves.
+_NEEDED_FIRST: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,11 +92,12 @@ class RaftSettings:
 
 
 class StateSources(NamedTuple):
-    """The state machine and the two sources that can replace its store: snapshots and staged states."""
+    """The state machine, the two sources that can replace its store, and the entries that it has applied."""
 
     machine: RaftStateMachine
     snapshots: FileSnapshots
     stages: FileStagedStates
+    history: LogHistory
 
 
 class RaftStore:
@@ -116,6 +120,7 @@ class RaftStore:
             settings.host, settings.port, transport, answer, lambda node: node in log.members
         )
         self.stages = copies.stages
+        self.history = copies.history
         self.traces = copies.machine.machine.traces
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
@@ -321,12 +326,14 @@ def _open_store(
         log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         undo.pop_all()
     checkpointer = Checkpointer(
-        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, context.pace
-    )
+        path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min, context.pace,
+        decode_typed_entry,
+    )  # fmt: skip
     log.after_apply(checkpointer.after_apply)
     log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(directory, backend, journal, checkpointer)
-    return RaftStore(settings, files, StateSources(raft_machine, snapshots, stages), log, transport, clock, handler)
+    sources = StateSources(raft_machine, snapshots, stages, checkpointer.history)
+    return RaftStore(settings, files, sources, log, transport, clock, handler)
 
 
 def _prepare_recovery(

@@ -1,0 +1,184 @@
+"""Read committed commands from an index, on any storage: the latest from memory, and older ones from the log."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from strongroom_cluster import record
+from strongroom_cluster.errors import LogTruncated
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.segment import HEADER_BYTES
+
+TAIL_BYTES_MAX: Final = 16 << 20
+"""The size of the entries in memory: half a minute at a thousand writes per second."""
+
+ENTRY_OVERHEAD_BYTES: Final = 64
+"""Added to the size of each entry, so that a limit in bytes also limits the number of empty entries."""
+
+_OFFSETS_MAX: Final = 64
+
+
+class CommittedEntry(NamedTuple):
+    """The entry with the index `at`.
+
+    `command` is empty if the entry changes no record. It is None if the state was replaced at this index, or if only
+    the term is known: a reader can continue after such an entry, but not across it.
+    """
+
+    at: int
+    term: int
+    command: bytes | None
+
+    @property
+    def size_bytes(self) -> int:
+        """Return the size that counts against a reader's limit."""
+        return ENTRY_OVERHEAD_BYTES + len(self.command or b"")
+
+
+StoredReader = Callable[[int, int, int], Awaitable[list[CommittedEntry]]]
+"""Takes the first index, the last index and a size limit. Returns consecutive entries, or none if the first is gone."""
+
+
+def decode_typed_entry(index: int, term: int, data: bytes) -> CommittedEntry:
+    """Decode an entry of a clustered log, whose first byte is its kind."""
+    if data[0] == record.KIND_COMMAND:
+        return CommittedEntry(index, term, data[1:])
+    return CommittedEntry(index, term, None if data[0] == record.KIND_RESTORE else b"")
+
+
+async def _read_nothing(_first: int, _last: int, _bytes_max: int) -> list[CommittedEntry]:
+    return []
+
+
+class LogHistory:
+    """The applied entries of a node's log. It costs nothing until `retain` is called."""
+
+    def __init__(self, machine: StateMachine, read_stored: StoredReader = _read_nothing) -> None:
+        self.keep_bytes = 0
+        """How much of the log compaction must leave, beyond what recovery needs."""
+        self._machine = machine
+        self._read_stored = read_stored
+        self._tail: dict[int, CommittedEntry] = {}
+        self._tail_bytes = 0
+        self._tail_first = 0
+        self._grown = asyncio.Event()
+
+    @property
+    def end(self) -> CommittedEntry:
+        """Return the last applied entry."""
+        index = self._machine.applied_index
+        return self._tail.get(index) or CommittedEntry(index, self._machine.applied_term, None)
+
+    def retain(self, keep_bytes: int) -> None:
+        """Keep the last `keep_bytes` of the log readable from now on. 0 stops that."""
+        was_retaining, self.keep_bytes = self.keep_bytes > 0, keep_bytes
+        if not keep_bytes:
+            self._machine.on_entry = None
+            self._tail.clear()
+        elif not was_retaining:
+            self._machine.on_entry = self._append_to_tail
+            self._append_to_tail(self._machine.applied_index, self._machine.applied_term, None)
+
+    async def wait_for_entry(self, after: int, seconds: float) -> None:
+        """Wait up to `seconds` for an entry above index `after`. Requires `retain`."""
+        if self._machine.applied_index <= after:
+            self._grown.clear()
+            try:
+                async with asyncio.timeout(seconds):
+                    await self._grown.wait()
+            except TimeoutError:
+                return
+
+    async def read_entry(self, index: int) -> CommittedEntry:
+        """Return an applied entry. Raises LogTruncated."""
+        if index == self._machine.applied_index:
+            return self.end
+        entry = self._tail.get(index)
+        if entry is not None:
+            return entry
+        entries = await self._read_stored(index, index, 0) if index < self._machine.applied_index else []
+        if not entries:
+            raise LogTruncated(f"the log does not have entry {index}")
+        return entries[0]
+
+    async def read_after(self, after: int, bytes_max: int) -> list[CommittedEntry]:
+        """Return the next applied entries above index `after`, up to `bytes_max` but at least one if there is any.
+
+        Raises LogTruncated if the next entry was compacted, or if the state was replaced there.
+        """
+        last = self._machine.applied_index
+        if after >= last:
+            return []
+        first = self._tail.get(after + 1)
+        if first is not None and first.command is not None:
+            candidates = map(self._tail.__getitem__, range(after + 1, last + 1))
+        else:
+            candidates = iter(await self._read_stored(after + 1, last, bytes_max))  # type: ignore[assignment]  # any iterator
+        entries: list[CommittedEntry] = []
+        for entry in candidates:
+            bytes_max -= entry.size_bytes
+            if entry.command is None or (entries and bytes_max < 0):
+                break
+            entries.append(entry)
+        if not entries:
+            raise LogTruncated(f"the log does not continue after entry {after}")
+        return entries
+
+    def _append_to_tail(self, index: int, term: int, command: bytes | None) -> None:
+        if command is None:
+            self._tail.clear()
+            self._tail_bytes, self._tail_first = 0, index
+        entry = self._tail[index] = CommittedEntry(index, term, command)
+        self._tail_bytes += entry.size_bytes
+        while self._tail_bytes > TAIL_BYTES_MAX and self._tail_first < index:
+            self._tail_bytes -= self._tail.pop(self._tail_first).size_bytes
+            self._tail_first += 1
+        self._grown.set()
+
+
+class JournalReader:
+    """A `StoredReader` over a journal's files. It reads on a thread while the journal is appended to and compacted."""
+
+    def __init__(
+        self, journal: FileJournal, decode: Callable[[int, int, bytes], CommittedEntry] = CommittedEntry
+    ) -> None:
+        self._journal = journal
+        self._decode = decode
+        # Where recent reads ended. Without this, each read would scan its segment from the start.
+        self._offsets: dict[tuple[Path, int], int] = {}
+
+    async def __call__(self, first: int, last: int, bytes_max: int) -> list[CommittedEntry]:
+        """Read entries from the one segment that holds index `first`."""
+        path = self._journal.find_segment(first)
+        if path is None:
+            return []
+        start = self._offsets.get((path, first), HEADER_BYTES)
+        entries, offsets = await asyncio.to_thread(self._read_segment, path, start, range(first, last + 1), bytes_max)
+        if len(self._offsets) > _OFFSETS_MAX:
+            self._offsets.clear()
+        self._offsets |= {(path, index): offset for index, offset in offsets.items()}
+        return entries
+
+    def _read_segment(
+        self, path: Path, start: int, indexes: range, bytes_max: int
+    ) -> tuple[list[CommittedEntry], dict[int, int]]:
+        """Return the entries, and the offsets of the last one and of its successor."""
+        try:
+            buffer = memoryview(path.read_bytes())
+        except FileNotFoundError:  # compacted meanwhile
+            return [], {}
+        entries: list[CommittedEntry] = []
+        offsets: dict[int, int] = {}
+        while bytes_max >= 0 and (header := record.decode_header(buffer, start)) and header.index < indexes.stop:
+            if header.index >= indexes.start:
+                data = record.read_data(buffer, start, header)
+                if data is None or header.index != indexes.start + len(entries):
+                    break
+                entries.append(self._decode(header.index, header.term, data))
+                bytes_max -= entries[-1].size_bytes
+                if bytes_max >= 0 or not offsets:  # the caller drops an entry beyond the limit
+                    offsets = {header.index: start, header.index + 1: start + header.record_bytes}
+            start += header.record_bytes
+        return entries, offsets

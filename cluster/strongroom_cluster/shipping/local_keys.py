@@ -1,0 +1,50 @@
+"""Decide by its key whether a record is shared between sites, or local to one.
+
+A local record that was shipped would overwrite the other site's seal or members. A shared record that was not shipped
+would be lost in a failover.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from strongroom_cluster.command import decode_write
+from strongroom_cluster.traces import REQUEST_TAG_PREFIX
+from strongroom_storage.entry import RESERVED
+from strongroom_storage.log import Operation
+
+SITE_STATE_KEY: Final = b"core/config/site"
+"""The site's role and links. Below `core/config/`, a change raises a generation that every version knows."""
+
+SITE_PREFIX: Final = b"core/site/"
+
+LOCAL_PREFIXES: Final = (
+    b"core/audit/chains/",
+    b"core/backup/",
+    b"core/config/cluster",
+    SITE_STATE_KEY,
+    b"core/drill",
+    b"core/hsm/",
+    b"core/keyring",
+    b"core/raft/",
+    b"core/recovery",
+    b"core/seal",
+    SITE_PREFIX,
+)
+"""The records that describe one site's nodes, seal and key holders. They are all that a secondary writes itself."""
+
+_UNSHIPPED: Final = (*LOCAL_PREFIXES, RESERVED, REQUEST_TAG_PREFIX)
+
+
+def is_shared_key(key: bytes) -> bool:
+    """Return whether all sites have the same record under a key."""
+    return not key.startswith(_UNSHIPPED)
+
+
+def merge_shared_operations(commands: Iterable[bytes]) -> list[Operation]:
+    """Return the last operation on each shared key in a sequence of commands. Raises CommandInvalid."""
+    merged: dict[bytes | None, bytes | None] = {}
+    for command in commands:
+        if command:
+            flat = decode_write(command)
+            merged.update(zip(flat[::2], flat[1::2], strict=True))
+    return [(key, payload) for key, payload in merged.items() if key and not key.startswith(_UNSHIPPED)]
