@@ -70,7 +70,6 @@ IGNORED_SETTINGS: Final = frozenset(
 """Top-level settings without effect. Setting one to a non-empty value produces a notice."""
 
 LISTENER_PREFIXES: Final = (
-    "disable_replication_status_endpoints",
     "max_request_json_memory",
     "purpose",
     "redact_",

@@ -172,7 +172,7 @@ def _build_engine_services(
         login_work=node.login_work,
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
-        intents=IntentStore(scope, index, tokens, node.now, node.require_active),
+        intents=IntentStore(scope, index, tokens, node.now, node.require_primary),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         connections=ExternalSystems(node.metrics, node.now, is_tenant=not tokens.namespace.is_root),

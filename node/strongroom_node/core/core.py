@@ -33,6 +33,8 @@ from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sites.admission import CoreSiteGate
+from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
 from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
@@ -78,8 +80,9 @@ class Core:
             now,
             host.audit_rules,
         )
+        broker, site = self.auditing.broker, CoreSiteGate(store.barrier)
         services = NodeServices(
-            store.barrier, config, settings, self.auditing.broker, host.metrics, host.buckets, self.require_active, now
+            store.barrier, config, settings, broker, host.metrics, host.buckets, self.require_active, now, site
         )
         self.namespaces = NamespaceTree(services)
         root = self.namespaces.root
@@ -102,6 +105,7 @@ class Core:
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned below
         )
         self.cluster = make_side(self)
+        self.replication = ReplicationService(self, site)
         self.usage = UsageService(self, self._open_usage)
         drill_cluster = self.cluster.drill_cluster
         self.drills = None if drill_cluster is None else Drills(drill_cluster, self.moves, parts.mounts.get, now)
@@ -155,10 +159,13 @@ class Core:
     async def _on_unsealed(self) -> None:
         """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""
         self.namespaces.reopen()
+        self.replication.on_unsealed()
         await self.cluster.on_unsealed()
         for name, loop in self.cluster.get_unsealed_loops().items():
             self.background.start(name, loop)
+        await self.replication.query_other_sites()
         await self.activity.start()
+        self.background.start("site lag", self.replication.track_lag)
         self.auditing.start_delivery()
         self.background.start("watch", partial(self.parts.watchers.run, self._get_watch_state))
         self.background.start("usage", self.usage.run_flushes)
@@ -177,6 +184,7 @@ class Core:
         await self.background.stop()
         await self.activity.stop()
         await self.cluster.leave()
+        await self.replication.close()
         await self.namespaces.close()
 
     async def _stop_drill(self) -> None:
@@ -186,26 +194,32 @@ class Core:
     # --- active
 
     async def _start_duties(self) -> None:
-        """Create any missing initial records, then start the work that only the active node does."""
-        parts = self.parts
+        """Start the work that only the active node does. On a secondary, that concerns only the site's own nodes."""
         await self.cluster.on_became_active()
+        await self.replication.on_became_active()
+        if not self.replication.store.state.is_secondary:
+            await self._start_primary_duties()
+        self.active_since = self.now()
+        self.duties.start("seal", self.keeper.maintain_seal_when_elected)
+        for name, loop in {**self.cluster.get_active_loops(), **self.replication.get_active_loops()}.items():
+            self.duties.start(name, loop)
+
+    async def _start_primary_duties(self) -> None:
+        """Create any missing initial records, then start the work that changes shared records or external systems."""
+        parts = self.parts
         await parts.tokens.ensure_keys()
         await write_initial_records(parts.mounts, parts.settings, self.config.cluster_name, self.now())
         await parts.policies.ensure_defaults()
         self.moves.warn_of_interrupted()
-        self.active_since = self.now()
         self.duties.start("expiration", parts.expiration.run)
         self.duties.start("namespaces", self.namespaces.scheduler.run)
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
-        self.duties.start("seal", self.keeper.maintain_seal_when_elected)
         if self.now() < self._replaced_at + RESEND_WINDOW_SECONDS:
             self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
-        for name, loop in self.cluster.get_active_loops().items():
-            self.duties.start(name, loop)
 
     async def _resend_synced_secrets(self) -> None:
         await resend_synced_secrets(self.namespaces)
@@ -215,6 +229,7 @@ class Core:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.parts.watchers.end_all(DEPOSED)
         await self.duties.stop()
+        self.replication.on_duties_stopped()
         self.namespaces.close_engines()
         self.parts.connections.clear()
 
@@ -234,6 +249,8 @@ class Core:
 
     async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Return the records that replace, along with the root key, every secret that a former member could know."""
+        if self.replication.store.state.is_secondary:  # the other secrets are shared, and the primary replaces them
+            return await self.cluster.distribute_root_key(root_key)
         return {
             **self.parts.tokens.build_rotation_records(),
             **self.parts.wrapping.build_rotation_records(),
@@ -263,6 +280,12 @@ class Core:
         self._replaced_at = self.now()
         self.parts.watchers.end_all(RESTORED)
         self.namespaces.close_engines()
+        self.replication.store.reload()
+        self.activity.restart()
+
+    def on_role_changed(self) -> None:
+        """Restart the duties and end all watches, because this site became a secondary or stopped being one."""
+        self.parts.watchers.end_all(DEPOSED)
         self.activity.restart()
 
     async def _seal_and_auto_unseal(self) -> None:
@@ -290,6 +313,7 @@ class Core:
         return status.build_health_status(
             self.parts,
             self.auditing,
+            self.replication.gate,
             is_initialized=self.keeper.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,
@@ -307,7 +331,9 @@ class Core:
     # --- failover
 
     def _get_watch_state(self) -> NodeState:
-        return NodeState(self.store.log.era, self.cluster.are_reads_failing)
+        gate = self.replication.gate
+        is_stale = gate.is_restricted and not gate.can_serve_reads
+        return NodeState(self.store.log.era, self.cluster.are_reads_failing or is_stale)
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""

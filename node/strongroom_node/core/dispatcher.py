@@ -15,7 +15,7 @@ from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.timestamps import format_micros, micros
-from strongroom_storage.errors import StorageError
+from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")
 
@@ -89,6 +89,8 @@ class RequestDispatcher:
         started, response = time.perf_counter(), None
         try:
             response = await work(request)
+        except WriteFenced as error:
+            raise self._parts.node.site.translate_fenced(request, error) from None
         except (RequestError, StorageError) as error:
             if not isinstance(error, NotFound):
                 _log.debug(

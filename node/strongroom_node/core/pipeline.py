@@ -66,6 +66,7 @@ class Pipeline:
         self._logins = logins
         self._boundary = boundary
         self._barrier = node.barrier
+        self._site = node.site
         self._require_active = node.require_active
         self._check_quotas = node.quotas.check
 
@@ -77,6 +78,8 @@ class Pipeline:
         parts = self._parts
         if self._barrier.is_sealed:
             raise Sealed
+        if self._site.is_restricted and not is_placed:
+            await self._site.admit(request)
         is_uneven = "//" in request.path or request.path.startswith("/")
         route = None if request.namespace and not is_placed else self._route(request)
         is_special = route is None or route.type.built_in_mount_only
@@ -157,7 +160,7 @@ class Pipeline:
                 request.auth = entry
                 self._resolve_identity(request)
             return
-        if entry is None:
+        if entry is None and (entry := self._site.find_operation_entry(request)) is None:
             raise self._build_token_error(request.token)
         if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
             raise PermissionDenied

@@ -17,6 +17,7 @@ from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.cache_budget import CacheBudget
 from strongroom_node.sdk.running import BackgroundTasks
+from strongroom_node.sites.gate import SiteGate
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.usage.counting import ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
@@ -36,6 +37,7 @@ class NodeServices:
         buckets: RateLimitBuckets,
         require_active: Callable[[], Awaitable[None]],
         now: Callable[[], float] = time.time,
+        site: SiteGate | None = None,
     ) -> None:
         """Construct the services without reading or starting anything.
 
@@ -45,6 +47,7 @@ class NodeServices:
         self.barrier, self.config, self.settings = barrier, config, settings
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
+        self.site = site or SiteGate(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_work = ThreadPool("engine", ENGINE_THREADS)
         self.long_work = ThreadPool("long", ENGINE_THREADS)
@@ -58,6 +61,12 @@ class NodeServices:
         self.entity_budget = CacheBudget(ENTITY_CACHE_SIZE)
         self.watchers = WatchRegistry()
         self.counters = ProcessCounters(now, is_enabled=config.tracks_usage)
+
+    async def require_primary(self) -> None:
+        """Raise NotActive or WriteFenced unless this node may change external systems: the primary's active node."""
+        self.barrier.fence.require_open()
+        await self.require_active()
+        self.barrier.fence.require_open()
 
     def close(self) -> None:
         """Stop the thread pools."""

@@ -1,12 +1,15 @@
 """This node's status, as reported by the health and status endpoints."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
 from strongroom_node.ha.snapshots.stream import SnapshotSource
+
+if TYPE_CHECKING:
+    from strongroom_node.sites.admission import CoreSiteGate
 
 
 def get_node_info(parts: Components, *, is_removed: bool = False) -> NodeInfo:
@@ -30,7 +33,13 @@ def build_snapshot_origin(parts: Components, keeper: SealManager) -> SnapshotSou
 
 
 def build_health_status(
-    parts: Components, auditing: AuditManager, *, is_initialized: bool, is_active: bool, are_reads_failing: bool
+    parts: Components,
+    auditing: AuditManager,
+    site: "CoreSiteGate",
+    *,
+    is_initialized: bool,
+    is_active: bool,
+    are_reads_failing: bool,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`."""
     info = get_node_info(parts)
@@ -49,6 +58,8 @@ def build_health_status(
         "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here do not
         "clock_skew_ms": 0,
     }
+    if not is_sealed:
+        state |= site.describe_health()
     if auditing.writer.is_failing:
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:

@@ -16,7 +16,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutc
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.gateway import KIND
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.usage.counting import COUNTERS_MAX, Coverage
 from strongroom_node.usage.totals import (
     CHUNK_COUNTERS_MAX,
@@ -159,16 +159,29 @@ class UsageService:
 
     async def handle_peer_counters(self, payload: bytes) -> None:
         """Store the counters that another node sent. Raises BadRequest or StorageError."""
+        try:
+            namespace_id, chunk = msgspec.msgpack.decode(payload, type=tuple[str, bytes])
+        except msgspec.DecodeError as error:
+            raise BadRequest("malformed usage counters") from error
+        await self.store_encoded_chunk(namespace_id, chunk)
+
+    async def store_encoded_chunk(self, namespace_id: str, chunk: bytes) -> None:
+        """Store the counters of another node or of a secondary site. Raises BadRequest or StorageError."""
         if not self._process.is_enabled:
             raise BadRequest("usage tracking is disabled")
         try:
-            namespace_id, chunk = msgspec.msgpack.decode(payload, type=tuple[str, bytes])
             counters = decode_chunk(chunk)
-        except (msgspec.DecodeError, ChunkInvalid) as error:
+        except ChunkInvalid as error:
             raise BadRequest("malformed usage counters") from error
         await self._store_chunk(namespace_id, counters)
 
     async def _store_chunk(self, namespace_id: str, chunk: list[Counter]) -> None:
+        if self._core.replication.store.state.is_secondary:
+            try:
+                await self._core.replication.send_usage(namespace_id, encode_chunk(chunk))
+            except Unavailable as error:  # a standby keeps its counters after a 400
+                raise BadRequest(str(error)) from error
+            return
         if self._view.get(_BEGAN_KEY) is None and self._view.all_read(COUNTING_FORMAT):
             with self._view.transaction() as tx:
                 tx.put(_BEGAN_KEY, b"%d" % self._core.now())

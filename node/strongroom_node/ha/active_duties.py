@@ -35,6 +35,11 @@ class ActiveDuties:
         self._first: asyncio.Future[None] | None = None
         log.watch(self._on_state_change)
 
+    @property
+    def is_tracking(self) -> bool:
+        """Return True between `start` and `stop`."""
+        return self._following is not None
+
     async def start(self) -> None:
         """Start tracking leadership. If this node is already active, wait until its duties have started.
 

@@ -14,7 +14,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.ha.index_header import RequiredIndex, parse_required_index
+from strongroom_node.ha.index_header import ForeignIndex, RequiredIndex, parse_required_index
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.ha.wire import WireInvalid, encode_request, unpack_response
 from strongroom_node.sdk.errors import (
@@ -56,9 +56,17 @@ REQUEST: Final = {KIND: "request"}
 TERM_FIELD: Final = "lead"
 """The header field with the term in which a request may write. Set if the sender can find the write in the log."""
 
+REDIRECT_FIELD: Final = "redirect"
+"""The only header field of a response that redirects the client. Only the receiving process knows the URL's path."""
 
 ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 RequestRunner = Callable[[Request], Awaitable[Response | None]]
+ForeignIndexWaiter = Callable[[ForeignIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
+"""Waits until this node has a write of another site. It receives the function that obtains a read index."""
+
+
+async def _reject_foreign_index(foreign: ForeignIndex, _catch_up: Callable[[], Awaitable[int]]) -> None:
+    raise foreign
 
 
 class _NothingWritten(ForwardRejected):
@@ -93,6 +101,7 @@ class Gateway:
         self._active_address = active_address
         self._traces = traces or RequestTraces()
         self._answers_again = answers_again
+        self.wait_for_foreign_index: ForeignIndexWaiter = _reject_foreign_index
         self.forwarded = 0
         self.unknown = 0
 
@@ -101,7 +110,11 @@ class Gateway:
 
         Raises RequestError or StorageError. `RedirectToActive` is raised only if the request certainly had no effect.
         """
-        required_index = parse_required_index(request.headers, self._cluster_id)
+        try:
+            required_index = parse_required_index(request.headers, self._cluster_id)
+        except ForeignIndex as foreign:
+            await self.wait_for_foreign_index(foreign, self.obtain_read_index)
+            required_index = RequiredIndex()
         lead = self._log.active_term
         goes = not lead and self._should_forward(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
@@ -333,6 +346,8 @@ class Gateway:
     async def _send_to_active(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         reply = await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS)
         self.forwarded += 1
+        if REDIRECT_FIELD in reply.header:
+            raise RedirectToActive(reply.header[REDIRECT_FIELD])
         try:
             return unpack_response(reply)
         except WireInvalid as error:

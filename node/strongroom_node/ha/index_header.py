@@ -28,6 +28,14 @@ class RequiredIndex:
     forwards: bool = False
 
 
+class ForeignIndex(PreconditionFailed):
+    """The header names a write of another cluster, which this one has only if it replicates that cluster."""
+
+    def __init__(self, cluster_id: str, index: int) -> None:
+        super().__init__(f"{INDEX_HEADER} is of another cluster")
+        self.cluster_id, self.index = cluster_id, index
+
+
 _NOTHING: Final = RequiredIndex()
 
 
@@ -41,7 +49,7 @@ def format_index_header(cluster_id: str, index: int) -> str:
 def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> RequiredIndex:
     """Parse the consistency headers of a request.
 
-    Raises BadRequest for a value that Strongroom did not issue, and PreconditionFailed for one from another cluster.
+    Raises BadRequest for a value that Strongroom did not issue, and ForeignIndex for one from another cluster.
     """
     value = headers.get(INDEX_HEADER)
     if value is None:
@@ -56,5 +64,5 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
     if not (is_ours and index.isdigit() and len(index) <= _DIGITS_MAX):
         raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued")
     if cluster != cluster_id():
-        raise PreconditionFailed(f"{INDEX_HEADER} is of another cluster")
+        raise ForeignIndex(cluster, int(index))
     return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

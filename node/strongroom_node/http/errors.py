@@ -32,6 +32,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.LogFull: (503, "no space left on the cluster's disks for writes; nothing was written"),
     storage.LogBusy: (503, "too many writes are waiting; nothing was written"),
     storage.LogFailed: (503, "this node can no longer write; nothing was written"),
+    storage.WriteFenced: (503, "this site is installing a copy of its primary; nothing was written"),
     storage.CommitUnknown: (503, "the result of this write is unknown"),
 }
 
@@ -46,6 +47,7 @@ _REJECTIONS: Final = (
     storage.LogFull,
     storage.LogBusy,
     storage.LogFailed,
+    storage.WriteFenced,
 )
 """Errors that prove that the failed step did nothing. Any other error may follow a change in an external system."""
 

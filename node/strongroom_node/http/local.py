@@ -14,6 +14,7 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.errors import RootNamespaceOnly, format_multierror
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
+from strongroom_node.sites.messages import LINK_PATH
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
@@ -51,6 +52,8 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         status = codes["sealedcode"]
     elif state.get("audit_failing") or state.get("reads_failing"):
         status = codes["sealedcode"]  # to clients, it is as unusable as a sealed node
+    elif state.get("replication_dr_mode") == "secondary":
+        status = codes["performancestandbycode" if state["performance_standby"] else "drsecondarycode"]
     elif state["standby"] and not standby_is_fine:
         status = codes["standbycode"]
     else:
@@ -117,10 +120,16 @@ async def handle_ceremony(
 ) -> EncodedResponse:
     """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
 
+    The messages of other sites also arrive here. They carry their own authentication, and are not audited.
+
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
     if path == JOIN_PATH:
         return await handle_join(core, head, body)
+    if path == LINK_PATH:
+        if head.method != "POST":
+            raise WireError(405, verbs=["POST"])
+        return await core.replication.handle_link_message(body)
     method = "GET" if head.method == "HEAD" else head.method
     fields = decode_small_body(body, head.headers.get("Content-Type", "")) if body else None
     was_sealed = core.keeper.is_sealed
@@ -133,7 +142,7 @@ async def handle_ceremony(
 
 
 def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
-    """Reject an unauthenticated rekey or root generation endpoint that this listener disables."""
+    """Reject an unauthenticated endpoint that this listener disables."""
     raise WireError(405, format_multierror("unsupported operation"))
 
 
@@ -169,6 +178,7 @@ REMOTE_JOIN_DENIED: Final = (
     "this node is already a member of a cluster, and nothing was changed; to join another cluster, start "
     "it with an empty storage directory"
 )
-CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH}
+CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH, LINK_PATH}
+REPLICATION_STATUS_PATHS: Final = ("sys/replication/status", "sys/replication/dr/status")
 REKEY_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))
 GENERATE_ROOT_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/generate-root/"))

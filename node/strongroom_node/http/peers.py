@@ -14,14 +14,15 @@ from strongroom_node.core import usage_service
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.core.cluster.interface import PeerHandlers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.gateway import KIND, TERM_FIELD, Gateway
+from strongroom_node.ha.gateway import KIND, REDIRECT_FIELD, TERM_FIELD, Gateway
 from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.sites import service as sites
 from strongroom_node.system import audit_find
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import CommitUnknown, StorageError
@@ -73,6 +74,8 @@ class PeerRequests:
                 response = await self._handle_internal(peers, forwarded)
         except (ForwardRejected, ForwardOutcomeUnknown):
             raise
+        except RedirectToActive as error:
+            return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
         except WireInvalid as error:
             response = build_exception_response(BadRequest(str(error)))
         except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
@@ -104,6 +107,8 @@ class PeerRequests:
             if request.lead:
                 raise ForwardOutcomeUnknown(str(error)) from error
             raise
+        except RedirectToActive:
+            raise
         except (RequestError, StorageError) as error:
             return build_exception_response(error, request.id, has_effect=request.has_effect)
 
@@ -113,18 +118,19 @@ class PeerRequests:
                 return await self._handle_legacy_ceremony(forwarded.payload)
             case "echo":
                 await peers.handle_echo(forwarded.peer, forwarded.payload)
-                return EncodedResponse(204)
             case "audit":
                 await self._core.auditing.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
-                return EncodedResponse(204)
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
-                return EncodedResponse(204)
+            case sites.LINK_KIND:
+                return await self._core.replication.handle_forwarded_link_message(forwarded.payload)
+            case sites.STATUS_KIND:
+                return self._core.replication.encode_active_status()
             case "drill" if self._core.drills is not None:
                 await self._core.drills.receive_outcome(forwarded.payload)
-                return EncodedResponse(204)
             case _:
                 raise BadRequest("the forwarded request has an unknown type")
+        return EncodedResponse(204)
 
     async def _handle_legacy_ceremony(self, payload: bytes) -> EncodedResponse:
         """Handle a ceremony step in the first release's format, which does not identify the client."""

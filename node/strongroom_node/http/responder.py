@@ -62,6 +62,8 @@ class Responder(ABC):
             self.local |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
         if settings.chroot_namespace:  # its clients are a tenant's, and these paths concern the whole node
             self.local |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_outside_root)
+        if settings.replication_status_disabled:
+            self.local |= dict.fromkeys(local.REPLICATION_STATUS_PATHS, local.reject_disabled_endpoint)
         if settings.generate_root_disabled:
             self.local |= dict.fromkeys(local.GENERATE_ROOT_PATHS, local.reject_disabled_endpoint)
 

@@ -114,6 +114,7 @@ class ListenerSettings:
     in_flight_unauthenticated: bool = False
     rekey_disabled: bool = False
     generate_root_disabled: bool = False
+    replication_status_disabled: bool = False
     hostname: str = ""
     """Sent as `X-Vault-Hostname` with every response, unless empty."""
     raft_node_id: str = ""

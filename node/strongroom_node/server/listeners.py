@@ -85,6 +85,7 @@ def build_listener_settings(config: ListenerConfig, default_seconds: float) -> L
         metrics_path=config.telemetry.metrics_path,
         in_flight_unauthenticated=config.inflight_requests_logging.unauthenticated_in_flight_requests_access,
         rekey_disabled=config.disable_unauthed_rekey_endpoints,
+        replication_status_disabled=config.disable_replication_status_endpoints,
         generate_root_disabled=config.disable_unauthed_generate_root_endpoints,
     )
 

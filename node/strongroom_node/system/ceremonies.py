@@ -28,11 +28,11 @@ _REKEY: Final[dict[str, Field]] = {
     "backup": Bool("Store a backup of the PGP-encrypted shares."),
     "require_verification": Bool("Activate the new key only after a threshold of its shares has been submitted."),
 }
-_ROOT: Final[dict[str, Field]] = {
+ROOT_FIELDS: Final[dict[str, Field]] = {
     "otp": Text("One-time password that masks the token.", secret=True),
     "pgp_key": Text("PGP public key in base64 to encrypt the token with."),
 }
-_SHARE: Final[dict[str, Field]] = {
+SHARE_FIELDS: Final[dict[str, Field]] = {
     "key": Text("One key share.", required=True, secret=True),
     "nonce": Text("Nonce of the attempt."),
 }
@@ -48,7 +48,7 @@ _WITH_TOKEN: Final = {
 }
 
 
-async def _is_authorized(engine: "SystemEngine", request: Request) -> bool:
+async def is_authorized(engine: "SystemEngine", request: Request) -> bool:
     """Return whether a token authorizes the request. Most callers of the unauthenticated paths have none."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
@@ -65,7 +65,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         response = await endpoints.handle_ceremony_request(
-            engine.core.keeper, method, endpoint, body, is_entitled=await _is_authorized(engine, request)
+            engine.core.keeper, method, endpoint, body, is_entitled=await is_authorized(engine, request)
         )
         return None if response is None else Response(data=response, flat=True)
 
@@ -76,7 +76,7 @@ def _declare_path(endpoint: str, pattern: str, help_text: str, *, is_open: bool)
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
-        fields={"init": _REKEY, "attempt": _ROOT}.get(name, _SHARE),
+        fields={"init": _REKEY, "attempt": ROOT_FIELDS}.get(name, SHARE_FIELDS),
         read=_create_handler(endpoint, "GET"),
         update=_create_handler(endpoint, "POST"),
         patch=_create_handler(endpoint, "PATCH"),

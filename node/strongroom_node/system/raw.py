@@ -19,6 +19,8 @@ PROTECTED = (
     "core/recovery-key",
     "core/hsm/",
     "core/raft/",
+    "core/config/site",
+    "core/site/",
     "core/shamir-kek",
     "core/wrapping-key",
     "core/audit/devices",

@@ -158,6 +158,13 @@ DECLARED: Final = (
     MetricDeclaration("raft.read.time", "summary", "Milliseconds a read waits for its read index"),
     MetricDeclaration("raft.replication.installSnapshot", "summary", "Milliseconds to send a snapshot to a follower"),
     MetricDeclaration("raft.rpc.installSnapshot", "summary", "Milliseconds to receive a snapshot from the leader"),
+    MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),
+    MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
+    MetricDeclaration("replication.fsm.last_remote_wal", "gauge", "The primary's last index that this secondary has"),
+    MetricDeclaration("replication.lag_seconds", "gauge", "Seconds by which this secondary is behind its primary"),
+    MetricDeclaration(
+        "replication.wal.last_dr_wal", "gauge", "The last index that this primary offers its secondaries"
+    ),
     MetricDeclaration("raft.state.candidate", "counter", "Elections this node has started"),
     MetricDeclaration("raft.state.follower", "counter", "Leaders this node has followed"),
     MetricDeclaration("raft.state.leader", "counter", "Elections this node has won"),

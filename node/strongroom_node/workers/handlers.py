@@ -10,7 +10,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.audit.writer import RecordLost
-from strongroom_node.ha.gateway import KIND, REQUEST
+from strongroom_node.ha.gateway import KIND, REDIRECT_FIELD, REQUEST
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -25,7 +25,6 @@ from strongroom_node.workers.messages import (
     LOST,
     NODE_REQUEST,
     RECORDS,
-    REDIRECT,
     REPORT,
     ROOT_KEY,
     SETTINGS,
@@ -77,7 +76,7 @@ class WorkerHandlers:
         try:
             return await self._kinds[forwarded.header[KIND]](process, forwarded.payload)
         except RedirectToActive as error:
-            return ForwardedResponse({REDIRECT: error.address}, b"")
+            return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
             return pack_response(build_exception_response(error))
 

@@ -35,9 +35,6 @@ LOST: Final = "lost"
 NODE_REQUEST: Final = {KIND: "tell"}
 """A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
 
-REDIRECT: Final = "redirect"
-"""The response header that holds the address to redirect the client to."""
-
 READY: Final = b"r"
 """From a worker: it accepts connections, so the core process starts assigning them."""
 

@@ -1,7 +1,7 @@
 """A worker's request pipeline. It acts as a standby whose active node is the core process."""
 
 import socket
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any, Final, NamedTuple
@@ -9,7 +9,6 @@ from urllib.parse import unquote
 
 from msgspec import msgpack
 
-from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.mirror import MirrorStore
 from strongroom_node.audit.broker import AuditBroker
@@ -36,7 +35,7 @@ from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.errors import NotFound, RedirectToActive
+from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -45,7 +44,7 @@ from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_typ
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
-from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, REDIRECT, WorkerReport
+from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
 WATCH_PATH: Final = "sys/watch"
@@ -121,18 +120,17 @@ def build_pipeline(
         if response.header:
             raise RecordLost(response.header.get(LOST, ""))
 
-    async def forward(header: Mapping[str, str], payload: bytes, patience_seconds: float) -> ForwardedResponse:
-        response = await sender.forward("", "", header, payload, patience_seconds)
-        if REDIRECT in response.header:
-            raise RedirectToActive(response.header[REDIRECT])
-        return response
-
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(DeviceTable(mirror.barrier), AuditForwarder(keep), partial(settings.read, "audited-headers"))
     namespaces = NamespaceTree(NodeServices(mirror.barrier, config, settings, audit, tally, buckets, _raise_not_active))
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState()))
     parts, pipeline = namespaces.root.parts, namespaces.root.pipeline
-    gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, forward)
+    gateway = WorkerGateway(mirror.log, pipeline.handle, namespaces, partial(sender.forward, "", ""))
+    site = namespaces.node.site
+    gateway.wait_for_foreign_index = site.wait_for_foreign_index
+    site.store.reload()
+    mirror.log.on_applied.append(site.store.refresh)
+    mirror.log.on_replaced.append(site.store.reload)
     mirror.log.on_replaced.append(namespaces.close_engines)
     return WorkerPipeline(
         parts,

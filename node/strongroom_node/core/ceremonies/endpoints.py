@@ -16,6 +16,7 @@ from strongroom_node.core.ceremonies.bodies import (
     parse_body,
 )
 from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.core.ceremonies.generate_root import GenerateRoot
 from strongroom_node.core.ceremonies.rekey import Rekey
 from strongroom_node.core.ceremonies.seal_manager import SealManager
 from strongroom_node.sdk.errors import BadRequest, Sealed, UnsupportedOperation
@@ -107,22 +108,22 @@ async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> Ceremo
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_attempt(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
+async def handle_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
+    """Show, start or cancel the generation of a root token or a DR operation token."""
     match request.method:
         case "GET":
-            return keeper.generate_root.get_status()
+            return ceremony.get_status()
         case "POST":
-            return await keeper.generate_root.start(
-                parse_body(GenerateRootBody, request.body), is_entitled=request.is_entitled
-            )
+            return await ceremony.start(parse_body(GenerateRootBody, request.body), is_entitled=request.is_entitled)
         case "DELETE":
-            await keeper.generate_root.cancel(is_entitled=request.is_entitled)
+            await ceremony.cancel(is_entitled=request.is_entitled)
             return None
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def _handle_root_update(keeper: SealManager, request: CeremonyRequest) -> CeremonyResponse:
-    return await keeper.generate_root.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
+async def handle_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
+    """Submit a share to the generation of a token."""
+    return await ceremony.submit_share(*_parse_share(request.body), is_entitled=request.is_entitled)
 
 
 def _parse_share(body: object) -> tuple[bytes, str]:
@@ -160,8 +161,8 @@ _HANDLERS: Final[dict[str, Handler]] = {
     "sys/rekey-recovery-key/init": _bind_recovery_rekey(_handle_rekey_init),
     "sys/rekey-recovery-key/update": _bind_recovery_rekey(_handle_rekey_update),
     "sys/rekey-recovery-key/verify": _bind_recovery_rekey(_handle_rekey_verify),
-    "sys/generate-root/attempt": _handle_root_attempt,
-    "sys/generate-root/update": _handle_root_update,
+    "sys/generate-root/attempt": lambda keeper, request: handle_token_attempt(keeper.generate_root, request),
+    "sys/generate-root/update": lambda keeper, request: handle_token_update(keeper.generate_root, request),
 }
 
 PATHS: Final = frozenset(_HANDLERS)

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -16,6 +16,7 @@ from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
+from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StagingRejected
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import JoinSealInfo
@@ -105,6 +106,11 @@ class SnapshotRestorer:
         self._is_stopping = False
 
     @property
+    def folder(self) -> Path:
+        """Return the directory in which drafts are built."""
+        return self._target.folder
+
+    @property
     def is_busy(self) -> bool:
         """Return whether a snapshot is being received or restored."""
         return self._is_busy
@@ -131,6 +137,44 @@ class SnapshotRestorer:
             self._is_busy = False
             raise
         await asyncio.shield(self._running)
+
+    async def install(
+        self, fill: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
+    ) -> None:
+        """Replace the state on all nodes with one that `fill` builds and finishes. Raises Unavailable or ClusterError.
+
+        `fill` receives the draft, the index for its records, and the thread to work on. Once it returns, the
+        installation completes even if the caller is canceled. `on_done` is called at the end in any case.
+        """
+        if self._is_busy:
+            raise Unavailable("a snapshot is being restored")
+        self._is_busy = True
+        draft: StageDraft | None = None
+        try:
+            draft = await self._worker.run(StageDraft, self._target.folder, BUILT)
+            await fill(draft, await self._reserve_index(), self._worker)
+        except BaseException:
+            await self._end_installation(draft, on_done)
+            raise
+        self._running = asyncio.ensure_future(self._install_draft(draft, on_done))
+        self._running.add_done_callback(self._on_restore_done)
+        await asyncio.shield(self._running)
+
+    async def _install_draft(self, draft: StageDraft, on_done: Callable[[], None]) -> None:
+        self._membership.is_frozen = True
+        try:
+            _log.info("full copy installed", index=await self._target.restore(draft))
+        finally:
+            self._membership.is_frozen = False
+            await self._end_installation(draft, on_done)
+
+    async def _end_installation(self, draft: StageDraft | None, on_done: Callable[[], None]) -> None:
+        on_done()
+        try:
+            if draft is not None:
+                await self._worker.run(draft.discard)
+        finally:
+            self._is_busy = False
 
     async def stop(self) -> None:
         """Abort a restore in progress if that is still possible, and wait for it to finish."""
@@ -249,12 +293,17 @@ class SnapshotRestorer:
             raise ProposalRejected(str(error)) from error  # the write was empty, so nothing changed
 
     def _collect_preserved_state(self, index: int) -> RestoreContext:
-        """Collect the current state that survives the restore: the node records and the cluster's CAs."""
+        """Collect the current state that survives the restore: the node records, the CAs, and the site's links."""
         barrier = self._store.barrier
         view = barrier.view(_VIEW)
         names = [*_CARRIED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         carried = {_VIEW + name: value for name in names if (value := view.get(name)) is not None}
-        own = ((_VIEW + _NODES).encode(),)
+        site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
+        for path in (SITE_STATE_KEY.decode(), *site_paths):
+            if (value := barrier.whole.get(path)) is not None:
+                carried[path] = value
+        # With the archive's link keys, a cluster that restores another one's snapshot could pose as that site.
+        own = ((_VIEW + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         return RestoreContext(barrier.keys.root_key(), index, own, carried, self._store.log.members.format)
 
 

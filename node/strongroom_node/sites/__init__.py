@@ -1,0 +1,1 @@
+"""Replication between sites: a secondary cluster follows a primary by log shipping, and can take over."""

@@ -1,0 +1,177 @@
+"""Create and remove links: activation tokens on the primary, and their use on a secondary."""
+
+import hashlib
+import re
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.envelope import KEYS_BYTES
+from strongroom_node.core.mounts.table import build_default_mounts
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import LINKS_MAX, SiteContext
+from strongroom_node.sites.fencing import fence
+from strongroom_node.sites.full_copy import require_copy_support
+from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
+from strongroom_node.sites.messages import (
+    Acknowledgment,
+    Activate,
+    ActivationToken,
+    SiteView,
+    decode_token,
+    encode_token,
+)
+from strongroom_node.sites.roles import require_phase, require_replication_format
+from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, SiteState
+from strongroom_storage.crypto.entropy import random_bytes
+
+_log = structlog.get_logger("replication")
+
+_SECONDARY_ID: Final = re.compile(r"[\w.-]{1,128}", re.ASCII)
+_SECRET_BYTES: Final = 32
+_DEFAULT_POLICIES: Final = frozenset({"default", "response-wrapping", "root"})
+
+
+@dataclass(frozen=True, slots=True)
+class PeerAccess:
+    """How to reach the other site: an address in place of its nodes' `api_addr`, and the CAs to trust, in PEM."""
+
+    address: str = ""
+    ca_certificates: str = ""
+
+
+async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: float, access: PeerAccess) -> str:
+    """Create a link that waits for a secondary, and return its activation token. Raises BadRequest."""
+    state, now = context.store.read_latest(), context.core.now()
+    require_phase(state, {Phase.RUNNING}, "only a primary issues activation tokens")
+    if not _SECONDARY_ID.fullmatch(secondary_id):
+        raise BadRequest("id must be 1 to 128 letters, digits, dots, dashes or underscores")
+    links = {name: link for name, link in state.links.items() if link.peer_keys or link.secret_expire_time > now}
+    if secondary_id in links:
+        raise BadRequest(f'the secondary "{secondary_id}" already exists; choose another id, or revoke it first')
+    if len(links) >= LINKS_MAX:
+        raise BadRequest(f"the limit of {LINKS_MAX} secondaries has been reached; revoke one first")
+    name, secret = str(context.core.parts.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
+    link = replace(
+        _create_link(context, secondary_id, name, access),
+        secret_hash=hashlib.sha256(secret).digest(),
+        secret_expire_time=now + ttl_seconds,
+    )
+    await context.store.write(replace(state, links=links).with_link(link))
+    addresses = context.list_addresses()
+    return encode_token(
+        ActivationToken(state.cluster_id, name, secondary_id, state.timelines[-1], addresses, link.public_keys, secret)
+    )
+
+
+async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
+    """Delete a link. If it was activated, also rotate the barrier key, because that site has the current one."""
+    state = context.store.read_latest()
+    require_phase(state, {Phase.RUNNING}, "only a primary revokes secondaries")
+    link = state.links.get(secondary_id)
+    if link is None:
+        raise BadRequest("no secondary has this id; sys/replication/dr/status lists them")
+    await context.store.write(replace(state, links={n: other for n, other in state.links.items() if other is not link}))
+    context.contacts.pop(link.id, None)
+    if link.peer_keys:
+        await context.barrier.keyring.rotate()
+    _log.warning("secondary revoked", id=link.id)
+
+
+async def enable_secondary(
+    context: SiteContext, client: LinkClient, text: str, access: PeerAccess, *, is_forced: bool
+) -> None:
+    """Make this cluster a secondary, whose data a full copy will replace. Raises BadRequest without any change."""
+    token, problem = decode_token(text), "replication is already enabled on this cluster"
+    require_phase(context.store.read_latest(), {Phase.DISABLED}, problem)
+    require_copy_support(context)
+    require_replication_format(context)
+    if not is_forced and (contents := _describe_contents(context)):
+        raise BadRequest(f"this cluster has {contents}, and a secondary's data is replaced; set force to discard it")
+    link, _ = await _activate_link(context, client, token, access)
+    state = context.store.read_latest()
+    require_phase(state, {Phase.DISABLED}, problem)
+    state = replace(state, phase=Phase.COPYING, cluster_id=token.cluster_id, upstream=link.id).with_link(link)
+    await context.store.write(state, {PROGRESS_KEY: None, **loss_report.build_records(None)})
+    _log.warning("secondary enabled", primary=link.id)
+
+
+async def update_primary(
+    context: SiteContext, client: LinkClient, text: str, access: PeerAccess, *, is_forced: bool
+) -> None:
+    """Follow the primary that issued a token. Raises BadRequest without any change."""
+    token, state = decode_token(text), context.store.read_latest()
+    _require_secondary(state)
+    require_copy_support(context)
+    if token.cluster_id != state.cluster_id:
+        raise BadRequest(
+            f"the token is from a foreign cluster: its cluster_id is {token.cluster_id[:64]!r}, and this site's is"
+            f" {state.cluster_id!r}; to replace all data here, call secondary/disable and secondary/enable"
+        )
+    is_behind = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
+    if is_behind and not is_forced:
+        raise BadRequest("the token is from a primary that a later one replaced; set force to discard the later writes")
+    link, view = await _activate_link(context, client, token, access)
+    state = context.store.read_latest()
+    _require_secondary(state)
+    if state.phase is Phase.DEMOTED:
+        state = fence(state, context.site_id, view)
+    can_continue = state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == view.site
+    # A secondary may have received writes that a promoted sibling did not.
+    needs_snapshot = state.needs_snapshot or (bool(state.timelines) and not can_continue)
+    state = replace(
+        state,
+        phase=Phase.STREAMING if can_continue else Phase.COPYING,
+        needs_snapshot=needs_snapshot,
+        upstream=link.id,
+        links={link.id: link},
+    )
+    await context.store.write(state)
+    _log.warning("primary updated", primary=link.id, needs_copy=not can_continue)
+
+
+def _require_secondary(state: SiteState) -> None:
+    if not state.is_secondary:
+        raise BadRequest(f"only a secondary can follow another primary; this cluster's mode is {state.mode}")
+
+
+def _create_link(context: SiteContext, link_id: str, own_id: str, access: PeerAccess) -> Link:
+    private_keys = random_bytes(KEYS_BYTES)
+    return Link(
+        id=link_id,
+        own_id=own_id,
+        private_keys=private_keys,
+        public_keys=context.load_keys(private_keys).public,
+        address=access.address,
+        ca_certificates=access.ca_certificates,
+    )
+
+
+async def _activate_link(
+    context: SiteContext, client: LinkClient, token: ActivationToken, access: PeerAccess
+) -> tuple[Link, SiteView]:
+    link = _create_link(context, token.primary_name, token.secondary_id, access)
+    link = replace(link, peer_keys=token.public_keys, peer_addresses=token.addresses)
+    try:
+        _, view = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
+    except LinkRejected as error:
+        raise BadRequest(f"the primary rejected the token: {error}") from error
+    except LinkFailed as error:
+        raise BadRequest(f"the primary is unreachable; check primary_api_addr and ca_file: {error}") from error
+    return replace(link, peer_site=view.site, peer_format=view.format, peer_addresses=view.addresses), view
+
+
+def _describe_contents(context: SiteContext) -> str:
+    """Name something that an operator has created in this cluster, or return ""."""
+    core = context.core
+    mounts = sorted(core.parts.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)})
+    if mounts:
+        return f'the mount "{mounts[0]}"'
+    if context.barrier.view("ns/").list_page(limit=1):
+        return "namespaces"
+    if set(context.barrier.view("sys/policy/acl/").list_page(limit=len(_DEFAULT_POLICIES) + 1)) - _DEFAULT_POLICIES:
+        return "policies"
+    return "entities" if context.barrier.view("identity/entity/id/").list_page(limit=1) else ""

@@ -1,0 +1,198 @@
+"""Decide what a secondary does with a request: serve it, redirect it to the primary, or reject it."""
+
+import asyncio
+import hashlib
+import hmac
+import time
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_node.core.pipeline import read_body
+from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
+from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
+from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sites.announcer import Announcer
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.gate import POLL_INTERVAL_SECONDS, SiteGate
+from strongroom_node.sites.state import Phase, SiteState
+from strongroom_node.tokens.ids import generate_service_token
+from strongroom_storage.errors import WriteFenced
+
+PATH_DISABLED: Final = "path disabled in replication DR secondary mode"
+"""Vault's text."""
+
+OPERATION_TOKEN_FIELD: Final = "dr_operation_token"
+OPERATION_TOKEN_TTL_SECONDS: Final = 24 * 3600.0
+
+_OPERATION_PATHS: Final = (
+    "sys/replication/dr/secondary/",
+    "sys/replication/dr/lost",
+    "sys/storage/raft/autopilot/",
+    "sys/storage/raft/configuration",
+    "sys/storage/raft/remove-peer",
+)
+"""The paths on which a DR operation token is valid."""
+
+_SITE_PATHS: Final = tuple(
+    f"sys/{name}"
+    for name in (
+        *("replication/", "storage/raft/", "ha-status", "step-down", "seal", "key-status", "decode-token"),
+        *("rekey", "rotate/root", "rotate/recovery", "metrics", "monitor", "loggers", "pprof", "host-info"),
+        *("in-flight-req", "config/state/", "audit-find"),
+    )
+)
+"""The paths for a site's own nodes, seal and storage. A secondary serves them however stale it is."""
+
+_RESTORE_PATHS: Final = frozenset({"sys/storage/raft/snapshot", "sys/storage/raft/snapshot-force"})
+
+
+class CoreSiteGate(SiteGate):
+    """The gate of the core process. `attach` completes it, once the core that it depends on exists."""
+
+    is_starting = False
+    """Whether this node of a primary has yet to query the other sites after an unseal."""
+
+    def attach(self, context: SiteContext, announcer: Announcer) -> None:
+        """Supply the dependencies."""
+        self._context, self._announcer = context, announcer
+
+    def set_starting(self, *, is_starting: bool) -> None:
+        """Start or stop holding back requests, and recompute whether they are restricted."""
+        self.is_starting = is_starting
+        self._update_restriction(self.store.state)
+
+    @property
+    def can_serve_reads(self) -> bool:
+        """Return whether this node of a secondary is configured to serve reads, and is fresh enough."""
+        state = self.store.state
+        is_following = state.phase in {Phase.STREAMING, Phase.COPYING}
+        return state.serves_reads and is_following and self._context.lag_seconds < state.max_staleness_seconds
+
+    def describe_health(self) -> dict[str, str | bool]:
+        """Return the fields of `sys/health` that depend on the role."""
+        if self.is_starting:
+            return {"replication_dr_mode": "primary", "reads_failing": True}
+        mode = "secondary" if self.is_restricted else self.store.state.mode
+        return {"replication_dr_mode": mode, "performance_standby": self.can_serve_reads}
+
+    async def admit(self, request: Request) -> None:
+        """Return if this node may handle the request. Raises BadRequest, RedirectToActive or Unavailable."""
+        while self.is_starting:  # noqa: ASYNC110 -- a few seconds, once after an unseal
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+        if not self.is_restricted:
+            return
+        if _is_site_path(request):
+            await self._use_operation_token(request)
+            return
+        if not self._is_read_replica():
+            raise BadRequest(PATH_DISABLED)
+        if not self._is_read(request):
+            raise self._build_redirect()
+        if self.can_serve_reads:
+            await self._wait_for_token(request.token)
+        if not self.can_serve_reads:
+            raise NoActiveNode("this secondary is further behind its primary than max_staleness allows")
+
+    def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:
+        """Return the error for a request whose write the fence rejected."""
+        if request.has_effect:
+            return Unavailable("this site stopped being the primary during the request, which may have had an effect")
+        if not _is_site_path(request):
+            return self._build_redirect() if self._is_read_replica() else BadRequest(PATH_DISABLED)
+        return BadRequest(PATH_DISABLED) if self.store.barrier.fence.prefixes else error
+
+    def find_operation_entry(self, request: Request) -> TokenEntry | None:
+        """Return the entry of the request's DR operation token, if it is valid for the path."""
+        state = self.store.state
+        if not state.is_secondary or request.namespace or not request.path.startswith(_OPERATION_PATHS):
+            return None
+        is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
+        if not is_valid or self._context.core.now() >= state.operation_token_expire_time:
+            return None
+        return TokenEntry(key="", policies=("root",), path="sys/replication/dr", display_name="dr-operation-token")
+
+    async def create_operation_token(self) -> str:
+        """Create a DR operation token, which replaces the previous one. Raises BadRequest unless on a secondary."""
+        token, state = generate_service_token(), self.store.read_latest()
+        require_secondary(state)
+        expire_time = self._context.core.now() + OPERATION_TOKEN_TTL_SECONDS
+        await self.store.write(
+            replace(state, operation_token_hash=_hash_token(token), operation_token_expire_time=expire_time)
+        )
+        return token
+
+    async def revoke_operation_token(self, token: str) -> None:
+        """Revoke a DR operation token. Raises BadRequest if it is not the current one."""
+        state = self.store.read_latest()
+        if not hmac.compare_digest(_hash_token(token), state.operation_token_hash):
+            raise BadRequest(f"{OPERATION_TOKEN_FIELD} is not the current DR operation token")
+        await self.store.write(replace(state, operation_token_hash=b"", operation_token_expire_time=0.0))
+
+    def _update_restriction(self, _previous: SiteState) -> None:
+        is_superseded = self._announcer.knows_later_timeline
+        self.is_restricted = self.is_starting or is_superseded or self.store.state.is_secondary
+
+    def _is_read_replica(self) -> bool:
+        state = self.store.state
+        has_primary_data = bool(state.timelines) and state.timelines[-1].site != self._context.site_id
+        return state.serves_reads and state.phase in {Phase.STREAMING, Phase.COPYING} and has_primary_data
+
+    def _is_read(self, request: Request) -> bool:
+        """Return whether a request is expected to change nothing and to call no external system."""
+        route, path = self._context.core.namespaces.boundary.find_route(request)
+        matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
+        if route is None or matched is None:
+            return request.operation in READ_OPERATIONS
+        declaration = matched[0]
+        if request.wrap_ttl or declaration.where is Where.ACTIVE:
+            return False
+        if request.operation in READ_OPERATIONS:
+            return not declaration.side_effects
+        is_login = route.type.is_auth and declaration.unauthenticated
+        return not is_login and route.select_node(path, request.operation) is Where.ANY
+
+    async def _wait_for_token(self, token: str) -> None:
+        """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
+        tree, arrived_at = self._context.core.namespaces, time.monotonic()
+        while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
+            home = tree.store.find_by_suffix(token)
+            if (tree.root if home is None else tree.open(home.namespace.id)).parts.tokens.lookup(token) is not None:
+                return
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+
+    async def _use_operation_token(self, request: Request) -> None:
+        """Authenticate the request by `dr_operation_token` if it has that field, as Vault's clients send it."""
+        if not request.path.startswith(_OPERATION_PATHS):
+            return
+        await read_body(request)
+        token = request.data.get(OPERATION_TOKEN_FIELD)
+        if isinstance(token, str) and token:
+            request.token = token
+            request.data = {name: value for name, value in request.data.items() if name != OPERATION_TOKEN_FIELD}
+
+    def _build_redirect(self) -> RedirectToActive | NoActiveNode:
+        state = self.store.state
+        link = state.links[state.upstream]
+        address = self._context.get_contact(link.id).address
+        if not link.addresses:
+            return NoActiveNode("this request must go to the primary, which has no api_addr")
+        return RedirectToActive(address if address in link.addresses else link.addresses[0])
+
+
+def require_secondary(state: SiteState) -> None:
+    """Raise BadRequest unless the site is a secondary."""
+    if not state.is_secondary:
+        raise BadRequest(f"this cluster is not a DR secondary; its mode is {state.mode}")
+
+
+def _is_site_path(request: Request) -> bool:
+    if request.path in _RESTORE_PATHS and request.operation not in READ_OPERATIONS:
+        return False
+    return not request.namespace and request.path.startswith(_SITE_PATHS)
+
+
+def _hash_token(token: str) -> bytes:
+    return hashlib.sha256(token.encode(errors="replace")).digest()

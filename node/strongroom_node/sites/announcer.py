@@ -1,0 +1,97 @@
+"""A primary's requests to its secondaries: to find a later timeline, to fence an old primary, and for its losses."""
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.fencing import is_superseded, observe_peer
+from strongroom_node.sites.link_client import LinkClient, LinkFailed
+from strongroom_node.sites.loss_replay import replay_losses
+from strongroom_node.sites.messages import Acknowledgment, Announce, LossQuery, SiteView
+from strongroom_node.sites.state import Link, Phase
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("replication")
+
+ANNOUNCE_INTERVAL_SECONDS: Final = 2.0
+
+ANNOUNCE_TIMEOUT_SECONDS: Final = 2.0
+"""The timeout for each address. It is short, so that a node that is down does not hide the others."""
+
+STARTUP_TIMEOUT_SECONDS: Final = 5.0
+"""How long a primary's node waits for its secondaries after an unseal. It then serves without their response."""
+
+_STARTUP_RETRY_SECONDS: Final = 0.25
+
+
+class Announcer:
+    """Exchanges views with the other sites."""
+
+    def __init__(self, context: SiteContext, client: LinkClient) -> None:
+        self._context, self._store, self._client = context, context.store, client
+        self._startup_views: list[tuple[Link, SiteView]] = []
+
+    @property
+    def knows_later_timeline(self) -> bool:
+        """Return whether the startup query found that this site must be fenced, and that is not yet stored."""
+        state = self._store.state
+        linked = {link.peer_keys for link in state.links.values()}
+        return any(link.peer_keys in linked and is_superseded(state, view) for link, view in self._startup_views)
+
+    async def query_at_startup(self) -> None:
+        """Collect the views of the other sites, so that a node never serves as a primary that was replaced."""
+        self._startup_views = []
+        with suppress(TimeoutError):
+            async with asyncio.timeout(STARTUP_TIMEOUT_SECONDS):
+                await asyncio.gather(*map(self._query_until_responded, self._store.state.active_links))
+
+    async def store_startup_views(self) -> None:
+        """Fence the site if the startup query requires it. Call this on the active node before its duties."""
+        for link, view in self._startup_views:
+            if is_superseded(self._store.state, view):
+                await observe_peer(self._context, link, view)
+        self._startup_views = []
+
+    async def run(self) -> None:
+        """Announce this site over every link while it is the primary or is demoted. Ends with replication."""
+        while self._store.state.phase:
+            if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
+                await asyncio.gather(*map(self._announce, self._store.state.active_links))
+            await asyncio.sleep(ANNOUNCE_INTERVAL_SECONDS)
+
+    async def _query_until_responded(self, link: Link) -> None:
+        while True:
+            try:
+                _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+            except LinkFailed:
+                await asyncio.sleep(_STARTUP_RETRY_SECONDS)
+            else:
+                self._startup_views.append((link, view))
+                return
+
+    async def _announce(self, link: Link) -> None:
+        try:
+            _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+            await observe_peer(self._context, link, view)
+            state = self._store.state
+            if state.phase is Phase.RUNNING and view.report not in {"", state.merged_report}:
+                await self._merge_loss_report(link)
+        except LinkFailed:
+            return  # the status shows the reason
+        except (RequestError, StorageError) as error:
+            _log.warning("response of another site not processed", id=link.id, reason=str(error))
+
+    async def _merge_loss_report(self, link: Link) -> None:
+        response, _ = await self._client.call(link, LossQuery(), Acknowledgment)
+        report = await replay_losses(self._context, loss_report.decode(response.data))
+        own = loss_report.read(self._context.barrier)
+        report = replace(report, last_time=own.last_time, snapshot="", snapshot_node="")
+        state = replace(self._store.read_latest(), merged_report=report.id)
+        await self._store.write(state, loss_report.build_records(report))
+        _log.warning("loss report received", id=link.id, changes=len(report.changes), exact=report.is_exact)

@@ -1,0 +1,113 @@
+"""What all parts of replication use: the node, its site's records, and what it has seen of the other sites."""
+
+import asyncio
+import hashlib
+import math
+import time
+from collections.abc import Callable
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.shipping.envelope import LinkKeys
+from strongroom_node.sites.messages import SiteView
+from strongroom_node.sites.state import SiteStore
+from strongroom_storage.barrier.keyring import Keyring
+from strongroom_storage.codec import pack
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+T = TypeVar("T")
+
+LINKS_MAX: Final = 16
+"""Each secondary costs the primary ten pulls per second, and pins a view of its store during a full copy."""
+
+_INLINE_BYTES_MAX: Final = 256 << 10
+"""Encrypting and signing a message of this size takes about a millisecond."""
+
+
+class Contact(msgspec.Struct):
+    """The last exchanges over a link. `time` is that of the last message from the other site, in Unix seconds."""
+
+    time: float = 0.0
+    address: str = ""
+    """The address that last responded."""
+    error: str = ""
+    """Why the last request to the other site failed."""
+    index: int = 0
+    """The position of the last pull."""
+
+
+class SiteContext:
+    """The shared dependencies, and the state that exists only in memory."""
+
+    def __init__(self, core: "Core", store: SiteStore) -> None:
+        self.core, self.store, self.barrier = core, store, store.barrier
+        self.history = core.store.history
+        self.contacts: dict[str, Contact] = {}
+        self.current_at = -math.inf
+        """The monotonic time before which this secondary has all writes that the primary acknowledged."""
+        self.problem = ""
+        """Why this secondary is not making progress."""
+        self.started_time = 0.0
+        """When this node was unsealed, in Unix seconds."""
+        self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
+        self._cluster_reads = self.barrier.all_read
+        self.barrier.all_read = self._all_sites_read
+
+    @property
+    def site_id(self) -> str:
+        """Return this site's own cluster ID."""
+        return self.core.parts.settings.cluster_id()
+
+    @property
+    def lag_seconds(self) -> float:
+        """Return the age of the latest state of the primary that this node is known to have; infinite if unknown."""
+        return time.monotonic() - self.current_at
+
+    @property
+    def cluster_format(self) -> int:
+        """Return the latest format that all nodes of this site read."""
+        return next((number for number in range(LATEST_FORMAT, 1, -1) if self._cluster_reads(number)), 1)
+
+    def get_contact(self, link_id: str) -> Contact:
+        """Return the record of a link's last exchanges."""
+        return self.contacts.setdefault(link_id, Contact())
+
+    def list_addresses(self) -> tuple[str, ...]:
+        """Return the `api_addr` of this site's nodes."""
+        peers = (peer.api_address for peer in self.core.cluster.list_peers().values())
+        return tuple(sorted({address.rstrip("/") for address in (self.core.config.api_addr, *peers) if address}))
+
+    def build_view(self) -> SiteView:
+        """Describe this site to another."""
+        state = self.store.state
+        return SiteView(
+            self.site_id, state.phase, state.timelines, self.list_addresses(), self.cluster_format, state.own_report
+        )
+
+    def get_keyring(self) -> Keyring:
+        """Return a keyring that decrypts every applied record."""
+        self.barrier.keys.refresh()
+        return self.barrier.keys.require_keyring()
+
+    def _all_sites_read(self, number: int) -> bool:
+        links = self.store.state.links
+        return self._cluster_reads(number) and all(
+            number <= link.peer_format for link in links.values() if link.peer_keys
+        )
+
+
+def hash_keyring(keyring: Keyring) -> bytes:
+    """Return a hash of the keys and the rotation settings, but not of the counts, which differ between sites."""
+    rotation = keyring.rotation
+    settings = [rotation.operations_max, rotation.interval_seconds, rotation.is_enabled]
+    return hashlib.sha256(pack([[[term.term, term.key.reveal()] for term in keyring.terms], settings])).digest()
+
+
+async def run_by_size(size_bytes: int, work: Callable[[], T]) -> T:
+    """Run cryptographic work on a message: inline if the message is small, and otherwise on a thread."""
+    return work() if size_bytes <= _INLINE_BYTES_MAX else await asyncio.to_thread(work)

@@ -1,0 +1,55 @@
+"""React to another site's timeline: follow it after a switchover, or be fenced after a promotion without one."""
+
+import structlog
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.timelines import find_surviving_position, is_switchover
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.messages import SiteView
+from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress, SiteState
+
+_log = structlog.get_logger("replication")
+
+
+def is_superseded(state: SiteState, peer: SiteView) -> bool:
+    """Return whether this site still holds its own timeline to be the latest, while another site knows a later one."""
+    is_origin = state.phase in {Phase.RUNNING, Phase.DEMOTED}
+    return is_origin and bool(peer.timelines) and peer.timelines[-1].supersedes(state.timelines[-1])
+
+
+def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
+    """Return the state of a site whose latest writes may be missing from another site's history."""
+    return replace(
+        state,
+        phase=Phase.FENCED,
+        superseded_by=peer.timelines[-1].number,
+        surviving=find_surviving_position(site, state.timelines, peer.timelines),
+        needs_report=True,
+        needs_snapshot=True,
+    )
+
+
+async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> None:
+    """Store what an authenticated message says about its sender, and give way to a later timeline."""
+    store = context.store
+    link = store.state.links.get(sender.id)
+    is_known = link is not None and (link.peer_addresses, link.peer_format) == (peer.addresses, peer.format)
+    if is_known and not is_superseded(store.state, peer):
+        return
+    state = store.read_latest()
+    link = state.links.get(sender.id)
+    if link is None or link.peer_keys != sender.peer_keys:
+        return
+    state = state.with_link(replace(link, peer_addresses=peer.addresses, peer_format=peer.format))
+    if not is_superseded(state, peer):
+        await store.write(state)
+        return
+    latest = peer.timelines[-1]
+    if state.phase is Phase.DEMOTED and latest.site == peer.site and is_switchover(state.timelines, peer.timelines):
+        state = replace(state, phase=Phase.STREAMING, upstream=link.id, timelines=peer.timelines)
+        await store.write(state, {PROGRESS_KEY: msgpack.encode(Progress(latest.start, context.core.now()))})
+        _log.info("following the new primary", primary=link.id, timeline=latest.number)
+    else:
+        await store.write(fence(state, context.site_id, peer))
+        _log.error("site fenced, another one was promoted", primary=link.id, timeline=latest.number)

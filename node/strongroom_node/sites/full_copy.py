@@ -1,0 +1,141 @@
+"""Replace a secondary's shared records with a snapshot of the primary's. The old state stays until it is complete."""
+
+import os
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import structlog
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_shared_key
+from strongroom_cluster.snapshots.staging import StageDraft, require_space
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
+from strongroom_node.core.cluster.interface import SnapshotServices
+from strongroom_node.ha.io_thread import IOThread
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.link_client import NONCE_BYTES, LinkClient
+from strongroom_node.sites.messages import CopyPart, CopyRequest
+from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress
+from strongroom_storage.backend import Change
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.barrier.frame import seal_frame
+from strongroom_storage.barrier.keyring import Keyring
+from strongroom_storage.crypto.aead import AEAD
+from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.entry import FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, INDEX, KEYRING_KEY, is_bootstrap_key
+from strongroom_storage.files import sync_directory
+
+_log = structlog.get_logger("replication")
+
+PART_TIMEOUT_SECONDS: Final = 30.0
+
+
+def require_copy_support(context: SiteContext) -> SnapshotServices:
+    """Return the components that save and replace the state. Raises BadRequest if the storage has none."""
+    archives = context.core.cluster.archives
+    if archives is None:
+        raise BadRequest('a secondary needs storage "raft", "postgresql" or "mysql"')
+    return archives
+
+
+async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_received: Callable[[], None]) -> None:
+    """Download and install a full copy. Installing it restarts the duties, which cancels the caller."""
+    archives, store = require_copy_support(context), context.store
+
+    async def fill(draft: StageDraft, index: int, thread: IOThread) -> None:
+        last_part = await _download(client, link, partial(thread.run, _stage_part, draft, index, SnapshotParser()))
+        on_received()
+        state = store.read_latest()
+        if state.phase is not Phase.COPYING or state.links[state.upstream].peer_keys != link.peer_keys:
+            raise Unavailable("the role or the primary changed during the full copy")
+        earlier_writes = store.write(state)
+        store.set_frozen(is_frozen=True)
+        await earlier_writes
+        state = replace(state, phase=Phase.STREAMING, timelines=last_part.timelines, copies=state.copies + 1)
+        progress = Progress(last_part.position or Progress().position, last_part.time)
+        values = {SITE_STATE_KEY: msgpack.encode(state), PROGRESS_KEY: msgpack.encode(progress)}
+        await thread.run(
+            draft.put, _carry_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)
+        )
+        await thread.run(draft.finish)
+
+    if store.read_latest().needs_snapshot:
+        await _save_state(context, archives)
+    _log.info("full copy started", primary=link.id)
+    await archives.restorer.install(fill, partial(store.set_frozen, is_frozen=False))
+
+
+async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], Awaitable[None]]) -> CopyPart:
+    """Stage all parts, and return the last."""
+    copy_id, offset = random_bytes(NONCE_BYTES), 0
+    while True:
+        part, _ = await client.call(link, CopyRequest(copy_id, offset), CopyPart, PART_TIMEOUT_SECONDS)
+        await stage(part)
+        offset += len(part.data)
+        if part.position is not None:
+            _log.info("full copy received", bytes=offset, index=part.position.index)
+            return part
+
+
+def _stage_part(draft: StageDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
+    """Stage the records of a part under an index of this site's log. Raises SnapshotInvalid or StagingRejected."""
+    stamp = INDEX.pack(index)
+    records = [(key, stamp + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_shared_key(key)]
+    if records:
+        draft.append(records)
+    if part.position is not None and not parser.is_complete:
+        raise SnapshotInvalid("the full copy is truncated")
+
+
+def _carry_local_records(barrier: Barrier, keyring: Keyring, index: int, values: dict[bytes, bytes]) -> list[Change]:
+    """Return this site's local records, with `values` in place of the stored ones, under the primary's keys."""
+    stamp, active = INDEX.pack(index), keyring.active
+    cipher = AEAD(active.key.reveal(), active.encryptions)
+    records = {KEYRING_KEY: stamp + bytes([FLAGS_ROOT]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)}
+    for prefix in LOCAL_PREFIXES:
+        seek = barrier.backend.create_seeker()
+        key = seek(prefix)
+        while key is not None and key.startswith(prefix):
+            record = barrier.backend.get(key) or b""
+            if not is_bootstrap_key(key):
+                values.setdefault(key, barrier.open(key, record))
+            elif not key.startswith(KEYRING_KEY):
+                records[key] = stamp + record[FLAGS_OFFSET:]
+            key = seek(key + b"\x00")
+    for key, value in values.items():
+        records[key] = stamp + bytes([FLAGS_BARRIER]) + seal_frame(cipher, active.term, key, value)
+    return list(records.items())
+
+
+async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
+    """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
+    folder = context.core.config.folder or archives.restorer.folder.parent
+    path = folder / f"before-copy-{context.history.end.at}.snap"
+    with closing(IOThread("snapshot")) as thread:
+        await _write_snapshot(archives, path, thread)
+    report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.core.cluster.node_id)
+    state = replace(context.store.read_latest(), needs_snapshot=False)
+    await context.store.write(state, loss_report.build_records(report))
+    _log.warning("state saved before a full copy replaces it", file=str(path))
+
+
+async def _write_snapshot(archives: SnapshotServices, path: Path, thread: IOThread) -> None:
+    draft = path.with_name("before-copy.partial")
+    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    try:
+        with os.fdopen(descriptor, "wb") as file, closing(archives.snapshots.open_stream()) as chunks:
+            async for chunk in chunks:
+                await thread.run(require_space, path.parent, len(chunk))
+                await thread.run(file.write, chunk)
+            await thread.run(file.flush)
+            await thread.run(os.fsync, descriptor)
+        await thread.run(draft.rename, path)
+        await thread.run(sync_directory, path.parent)
+    finally:
+        await thread.run(partial(draft.unlink, missing_ok=True))

@@ -1,0 +1,59 @@
+"""The pipeline's view of replication, in any process."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from strongroom_cluster.shipping.timelines import has_write
+from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS
+from strongroom_node.ha.index_header import ForeignIndex
+from strongroom_node.sdk.errors import PreconditionFailed
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.sites.state import SiteState, SiteStore
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import NotActive, WriteFenced
+
+POLL_INTERVAL_SECONDS: Final = 0.02
+"""How often a request checks whether what it waits for has been replicated."""
+
+
+class SiteGate:
+    """A worker's gate. While the site is a secondary, it leaves all requests to the core process."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self.is_restricted = False
+        """Whether requests must pass `admit`. This is all that replication costs a request on a primary."""
+        self.store = SiteStore(barrier)
+        self.store.on_changed.append(self._update_restriction)
+
+    async def admit(self, request: Request) -> None:  # noqa: ARG002 -- the core process decides
+        """Return if this process may handle the request."""
+        raise NotActive("the core process handles the requests of a secondary")
+
+    def find_operation_entry(self, request: Request) -> TokenEntry | None:  # noqa: ARG002 -- as above
+        """Return the entry of the request's DR operation token, if it is valid for the path."""
+        return None
+
+    def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:  # noqa: ARG002 -- as above
+        """Return the error for a request whose write the fence rejected."""
+        return error
+
+    async def wait_for_foreign_index(self, required: ForeignIndex, catch_up: Callable[[], Awaitable[int]]) -> None:
+        """Wait until this node has a write that another site acknowledged. Raises PreconditionFailed."""
+        deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
+        while True:
+            await catch_up()
+            state = self.store.state
+            if has_write(state.timelines, self.store.read_progress().position, required.cluster_id, required.index):
+                return
+            sites = {timeline.site for timeline in state.timelines} | {link.peer_site for link in state.active_links}
+            if required.cluster_id not in sites:
+                raise required
+            if time.monotonic() >= deadline:
+                raise PreconditionFailed("this site has not received the write that X-Vault-Index names")
+            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+
+    def _update_restriction(self, _previous: SiteState) -> None:
+        self.is_restricted = self.store.state.is_secondary

@@ -1,0 +1,150 @@
+"""Send requests to another site's API port, and verify the responses."""
+
+import asyncio
+import ssl
+from functools import partial
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import msgpack
+
+from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context
+from strongroom_node.sites.context import SiteContext, run_by_size
+from strongroom_node.sites.messages import (
+    LINK_PATH,
+    MEDIA_TYPE,
+    RESPONSE_BYTES_MAX,
+    LinkRequest,
+    LinkResponse,
+    Rejection,
+    RequestBody,
+    SiteView,
+    UsageReport,
+)
+from strongroom_node.sites.state import Link
+from strongroom_storage.crypto.entropy import random_bytes
+
+T = TypeVar("T")
+
+REQUEST_TIMEOUT_SECONDS: Final = 10.0
+"""Enough for an election at the other site, followed by a transfer of 1 MiB at 2 Mbit/s."""
+
+NONCE_BYTES: Final = 16
+
+_ATTEMPTS_MAX: Final = 3
+"""The first attempt may only obtain a ticket, and the active node may change before the second."""
+
+_REASON_CHARACTERS_MAX: Final = 300
+_HEADERS: Final = {"Content-Type": MEDIA_TYPE, "X-Vault-Request": "true"}
+_decode_response: Final = msgpack.Decoder(LinkResponse).decode
+
+
+class LinkFailed(Unavailable):
+    """The other site did not respond, or its response is not authentic. The request may have had an effect."""
+
+
+class LinkRejected(LinkFailed):
+    """The other site rejected the request."""
+
+
+class LinkClient:
+    """This node's requests over all links."""
+
+    def __init__(self, context: SiteContext) -> None:
+        self._context = context
+        self._web = WebClient()
+        self._tickets: dict[bytes, bytes] = {}
+        self._tls_contexts: dict[str, ssl.SSLContext] = {}
+
+    async def call(
+        self, link: Link, body: RequestBody, kind: type[T], seconds: float = REQUEST_TIMEOUT_SECONDS
+    ) -> tuple[T, SiteView]:
+        """Send a request to the first address that responds, and return the response with the other site's view.
+
+        `seconds` is the timeout for each address. Raises LinkRejected or LinkFailed.
+        """
+        contact = self._context.get_contact(link.id)
+        addresses = link.addresses
+        first = addresses.index(contact.address) if contact.address in addresses else 0
+        addresses = (*addresses[first:], *addresses[:first])
+        failure = LinkFailed("the other site has no api_addr")
+        for address in addresses[:1] if isinstance(body, UsageReport) else addresses:  # never count twice
+            contact.address = address
+            try:
+                response = await self._exchange(link, address, body, seconds)
+            except LinkFailed as error:
+                failure = failure if isinstance(failure, LinkRejected) else error
+                continue
+            contact.time = self._context.core.now()
+            if isinstance(response.body, kind) and response.view is not None:
+                contact.error = ""
+                return response.body, response.view
+            failure = LinkRejected(response.body.reason if isinstance(response.body, Rejection) else "wrong response")
+            break
+        contact.error = str(failure)
+        raise failure
+
+    async def close(self) -> None:
+        """Close the connections. Later requests open new ones."""
+        web, self._web = self._web, WebClient()
+        self._tickets.clear()
+        self._tls_contexts.clear()
+        await web.close()
+
+    async def _exchange(self, link: Link, address: str, body: RequestBody, seconds: float) -> LinkResponse:
+        keys = self._context.load_keys(link.private_keys)
+        ticket = self._tickets.pop(link.public_keys, b"")
+        for _ in range(_ATTEMPTS_MAX):
+            request = LinkRequest(random_bytes(NONCE_BYTES), ticket, self._context.build_view(), body)
+            plaintext = msgpack.encode(request)
+            try:
+                sealed = await run_by_size(len(plaintext), partial(keys.seal, link.peer_keys, REQUEST, plaintext))
+                received = await self._post(link, address, sealed, seconds)
+                opened = await run_by_size(len(received), partial(keys.open, link.peer_keys, RESPONSE, received))
+                response = _decode_response(opened)
+            except (WebFailed, EnvelopeInvalid) as error:
+                raise LinkFailed(f"{address}: {error}") from error
+            except msgspec.DecodeError:
+                raise LinkFailed(f"{address}: the response is malformed") from None
+            if response.nonce != request.nonce:
+                raise LinkFailed(f"{address}: the response belongs to another request")
+            ticket = response.ticket
+            if not (isinstance(response.body, Rejection) and response.body.needs_ticket):
+                self._tickets[link.public_keys] = ticket
+                return response
+        raise LinkFailed(f"{address}: the active node keeps changing")
+
+    async def _post(self, link: Link, address: str, message: bytes, seconds: float) -> bytes:
+        response = await self._web.send_request(
+            "POST",
+            f"{address}/v1/{LINK_PATH}",
+            headers=_HEADERS,
+            body=message,
+            tls=await self._load_tls_context(link.ca_certificates) if address.startswith("https:") else None,
+            seconds=seconds,
+            bytes_max=RESPONSE_BYTES_MAX,
+        )
+        if response.status != 200:
+            failure = LinkRejected if response.status == 400 else LinkFailed
+            raise failure(f"{address}: {_read_reason(response)}")
+        return response.body
+
+    async def _load_tls_context(self, pem: str) -> ssl.SSLContext:
+        if pem not in self._tls_contexts:
+            self._tls_contexts[pem] = await asyncio.to_thread(create_tls_context, pem)
+        return self._tls_contexts[pem]
+
+
+class _ErrorBody(msgspec.Struct):
+    errors: list[str]
+
+
+def _read_reason(response: WebResponse) -> str:
+    """Return the error text of a response. It is not authenticated, so it is only ever displayed."""
+    try:
+        reason = "; ".join(msgspec.json.decode(response.body[: 16 << 10], type=_ErrorBody).errors)
+    except (msgspec.DecodeError, UnicodeError):
+        reason = ""
+    return reason[:_REASON_CHARACTERS_MAX] if reason and reason.isprintable() else f"HTTP status {response.status}"

@@ -1,0 +1,162 @@
+"""Authenticate the requests of other sites on the active node, and dispatch them."""
+
+import hashlib
+import hmac
+from collections import deque
+from functools import partial
+from typing import Final
+
+import msgspec
+import structlog
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid, read_header
+from strongroom_node.sdk.errors import BadRequest, RequestTooLarge, Unavailable
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import SiteContext, run_by_size
+from strongroom_node.sites.fencing import observe_peer
+from strongroom_node.sites.link_client import NONCE_BYTES
+from strongroom_node.sites.messages import (
+    REQUEST_BYTES_MAX,
+    Acknowledgment,
+    Activate,
+    CopyRequest,
+    LinkRequest,
+    LinkResponse,
+    LossQuery,
+    Pull,
+    Rejection,
+    ResponseBody,
+    SiteView,
+    UsageReport,
+)
+from strongroom_node.sites.sender import LogSender
+from strongroom_node.sites.state import Link, Phase
+from strongroom_storage.crypto.entropy import random_bytes
+
+_log = structlog.get_logger("replication")
+
+TICKETS_MAX: Final = 64
+"""Unused tickets per link. Each node of the other site holds at most a few."""
+
+UNKNOWN_LINK: Final = "this cluster does not know the link: its activation token is invalid, or was revoked"
+TOKEN_USED: Final = "the activation token has already been used"
+
+_decode_request: Final = msgpack.Decoder(LinkRequest).decode
+
+
+class LinkServer:
+    """The receiving end of all links."""
+
+    def __init__(self, context: SiteContext, sender: LogSender) -> None:
+        self._context, self._sender = context, sender
+        self._tickets: dict[bytes, deque[bytes]] = {}
+
+    def find_link(self, message: bytes) -> tuple[Link, bytes]:
+        """Return the link that a message names, and its sender's public keys. Raises BadRequest or RequestTooLarge."""
+        if len(message) > REQUEST_BYTES_MAX:
+            raise RequestTooLarge(f"a replication message has at most {REQUEST_BYTES_MAX} bytes")
+        try:
+            receiver, sender = read_header(message)
+        except EnvelopeInvalid as error:
+            raise BadRequest(str(error)) from error
+        link = next((link for link in self._context.store.state.links.values() if link.public_keys == receiver), None)
+        if link is None:
+            raise BadRequest(UNKNOWN_LINK)
+        if link.peer_keys and link.peer_keys != sender:
+            raise BadRequest(TOKEN_USED)
+        return link, sender
+
+    async def handle(self, message: bytes) -> bytes:
+        """Return the encrypted response to an encrypted request. Raises BadRequest if it is not authentic."""
+        link, sender = self.find_link(message)
+        keys = self._context.load_keys(link.private_keys)
+        try:
+            request = _decode_request(await run_by_size(len(message), partial(keys.open, sender, REQUEST, message)))
+            body = await self._dispatch_once(link, sender, request)
+            view = None if isinstance(body, Rejection) else self._context.build_view()
+            plaintext = msgpack.encode(LinkResponse(request.nonce, self._issue_ticket(link), view, body))
+            return await run_by_size(len(plaintext), partial(keys.seal, sender, RESPONSE, plaintext))
+        except EnvelopeInvalid as error:
+            raise BadRequest(str(error)) from error
+        except msgspec.DecodeError:
+            raise BadRequest("the replication message is malformed, or from a later version") from None
+        except ClusterError as error:
+            raise Unavailable(f"the log cannot be read: {error}") from error
+
+    def reset(self) -> None:
+        """Invalidate all tickets."""
+        self._tickets.clear()
+
+    def _issue_ticket(self, link: Link) -> bytes:
+        ticket = random_bytes(NONCE_BYTES)
+        self._tickets.setdefault(link.public_keys, deque(maxlen=TICKETS_MAX)).append(ticket)
+        return ticket
+
+    async def _dispatch_once(self, link: Link, sender: bytes, request: LinkRequest) -> ResponseBody:
+        """Consume the request's ticket, so that a recorded request cannot be replayed, and then handle it."""
+        tickets = self._tickets.get(link.public_keys)
+        if tickets is None or request.ticket not in tickets:
+            return Rejection(needs_ticket=True)
+        tickets.remove(request.ticket)
+        try:
+            if isinstance(request.body, Activate):
+                return await self._activate(link, sender, request.body, request.view)
+            if not link.peer_keys:
+                raise BadRequest("the link has not been activated")  # noqa: TRY301 -- encrypted like the others
+            return await self._dispatch(link, request)
+        except BadRequest as error:
+            return Rejection(str(error))
+
+    async def _dispatch(self, link: Link, request: LinkRequest) -> ResponseBody:
+        context, body = self._context, request.body
+        context.get_contact(link.id).time = context.core.now()
+        await observe_peer(context, link, request.view)
+        if isinstance(body, Pull):
+            return await self._sender.ship_commands(link, body)
+        if isinstance(body, CopyRequest):
+            return await self._sender.read_copy_part(link, body)
+        if isinstance(body, LossQuery):
+            return Acknowledgment(loss_report.read_encoded(context.barrier))
+        if isinstance(body, UsageReport):
+            if context.store.state.phase is not Phase.RUNNING:
+                raise BadRequest("this site is not the primary")
+            await context.core.usage.store_encoded_chunk(body.namespace_id, body.chunk)
+        return Acknowledgment()
+
+    async def _activate(self, addressed: Link, sender: bytes, request: Activate, view: SiteView) -> Acknowledgment:
+        """Pin the sender's keys if it has the link's secret, and delete the secret."""
+        context = self._context
+        state = context.store.read_latest()
+        link = state.links.get(addressed.id)
+        if link is None or link.public_keys != addressed.public_keys:
+            raise BadRequest(UNKNOWN_LINK)
+        if link.peer_keys == sender:
+            return Acknowledgment()  # the first response was lost
+        if link.peer_keys:
+            raise BadRequest(TOKEN_USED)
+        if not hmac.compare_digest(hashlib.sha256(request.secret).digest(), link.secret_hash):
+            raise BadRequest("the activation token is invalid")
+        if context.core.now() >= link.secret_expire_time:
+            raise BadRequest("the activation token has expired")
+        if state.phase is not Phase.RUNNING:
+            raise BadRequest("the cluster that issued the activation token is no longer the primary")
+        if view.site == context.site_id:
+            raise BadRequest("both clusters have the same cluster ID; a secondary needs a cluster of its own")
+        if view.format < context.cluster_format:
+            raise BadRequest("the secondary runs an older version than the primary; upgrade it first")
+        activated = replace(
+            link,
+            peer_keys=sender,
+            peer_site=view.site,
+            peer_format=view.format,
+            peer_addresses=view.addresses,
+            ca_certificates=link.ca_certificates or request.ca_certificates,
+            secret_hash=b"",
+        )
+        others = {name: other for name, other in state.links.items() if other.peer_site != view.site}
+        await context.store.write(replace(state, links=others).with_link(activated))
+        _log.info("secondary activated", id=link.id, cluster_id=view.site)
+        return Acknowledgment()

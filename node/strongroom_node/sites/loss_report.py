@@ -1,0 +1,97 @@
+"""The loss report: the writes of an old primary that a promoted secondary did not receive. It holds no values."""
+
+from typing import Final
+
+import msgspec
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.local_keys import SITE_PREFIX
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import VALUE_BYTES_MAX
+
+_PAGES_MAX: Final = 7
+"""The report is stored in one transaction, of at most 8 MiB. That is room for about 100,000 changes."""
+
+_PAGE_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_PAGES_MAX)]
+
+
+class LostChange(msgspec.Struct, frozen=True, array_like=True):
+    """The last lost change of one object. Unless `is_named`, `path` is a storage key in a mount that is gone."""
+
+    path: str
+    is_deleted: bool
+    is_named: bool = True
+
+
+class LostRevocations(msgspec.Struct, array_like=True):
+    """What the new primary must revoke in one namespace. Tokens are named by their salted IDs."""
+
+    tokens: list[str] = []
+    orphaning_tokens: list[str] = []
+    """Tokens that were revoked without their children."""
+    expired_tokens: list[str] = []
+    """Tokens that were deleted and whose TTL has passed. They may have been renewed at the new primary."""
+    lease_ids: list[str] = []
+    leases: list[bytes] = []
+    """The encoded leases that were issued or changed. Their secrets exist in external systems."""
+
+
+class LossReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What was lost after the entry `last_index` of the old primary. With `is_exact`, the lists are complete."""
+
+    id: str = ""
+    is_exact: bool = True
+    last_index: int = 0
+    last_time: float = 0.0
+    changes: list[LostChange] = []
+    revocations: dict[str, LostRevocations] = {}
+    snapshot: str = ""
+    snapshot_node: str = ""
+
+    def __repr__(self) -> str:
+        """Omit the leases, whose internal data may be secret."""
+        return f"<LossReport {self.id}>"
+
+
+def read_encoded(barrier: Barrier) -> bytes:
+    """Return the stored report, or nothing."""
+    return b"".join(barrier.read(key) or b"" for key in _PAGE_KEYS)
+
+
+def decode(encoded: bytes) -> LossReport:
+    """Decode a report. Raises BadRequest."""
+    try:
+        return msgpack.decode(encoded, type=LossReport) if encoded else LossReport()
+    except msgspec.DecodeError:
+        raise BadRequest("the loss report is malformed") from None
+
+
+def read(barrier: Barrier) -> LossReport:
+    """Return the stored report, or an empty one."""
+    return decode(read_encoded(barrier))
+
+
+def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
+    """Return the records that replace the stored report. One that is too large is cut, and is then not exact."""
+    encoded = b"" if report is None else msgpack.encode(report)
+    while report is not None and len(encoded) > _PAGES_MAX * VALUE_BYTES_MAX:
+        report = _halve(report)
+        encoded = msgpack.encode(report)
+    return {
+        key: encoded[number * VALUE_BYTES_MAX : (number + 1) * VALUE_BYTES_MAX] or None
+        for number, key in enumerate(_PAGE_KEYS)
+    }
+
+
+def _halve(report: LossReport) -> LossReport:
+    """Drop half of the changes or, once there are none, of the revocations."""
+    if report.changes:
+        return replace(report, is_exact=False, changes=report.changes[: len(report.changes) // 2])
+    revocations = {
+        namespace_id: LostRevocations(*(items[: len(items) // 2] for items in msgspec.structs.astuple(lost)))
+        for namespace_id, lost in report.revocations.items()
+        if any(msgspec.structs.astuple(lost))
+    }
+    return replace(report, is_exact=False, revocations=revocations)

@@ -1,0 +1,124 @@
+"""Build the loss report on a fenced site, from its log after the last surviving entry."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable
+from itertools import islice
+from typing import Final, TypeVar
+
+from strongroom_cluster.errors import LogTruncated
+from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
+from strongroom_cluster.shipping.timelines import Position
+from strongroom_node.expiration.index import DUE_IMMEDIATELY, parse_due_key
+from strongroom_node.expiration.lease import decode_lease
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
+from strongroom_node.sites.object_names import ObjectNames, split_namespace
+from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.entry import read_record_index
+
+T = TypeVar("T")
+
+_READ_BYTES_MAX: Final = 256 << 10
+_SLICE_KEYS: Final = 500
+"""The log and the keys are processed in slices of a few milliseconds."""
+
+
+async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
+    """Iterate over many items, and let other tasks run between slices of them."""
+    remaining = iter(items)
+    while batch := list(islice(remaining, _SLICE_KEYS)):
+        for item in batch:
+            yield item
+        await asyncio.sleep(0)
+
+
+async def build_loss_report(context: SiteContext, surviving: Position | None) -> LossReport:
+    """List what this site changed after a position. Without the log, deletions are unknown and it is not exact."""
+    if surviving is None:
+        return LossReport(id=random_uuid(), is_exact=False)
+    try:
+        keys, is_exact = await _read_changed_keys(context, surviving), True
+    except LogTruncated:
+        keys, is_exact = await _scan_written_keys(context, surviving.index), False
+    names, revocations = ObjectNames(context.core.namespaces), _RevocationCollector(context)
+    changes: dict[str, LostChange] = {}
+    async for key in iter_yielding(keys):
+        is_deleted = context.barrier.backend.get(key) is None
+        change = names.describe(key.decode(), is_deleted=is_deleted)
+        if change is not None and not (is_deleted and change.path in changes):  # an upgrade moves a KV secret's key
+            changes[change.path] = change
+        revocations.add(key, is_deleted=is_deleted)
+    return LossReport(
+        id=random_uuid(),
+        is_exact=is_exact,
+        last_index=surviving.index,
+        changes=[changes[path] for path in sorted(changes)],
+        revocations=revocations.finish(),
+    )
+
+
+async def _read_changed_keys(context: SiteContext, surviving: Position) -> dict[bytes, None]:
+    """Return the shared keys of all later commands. Raises LogTruncated."""
+    history, index = context.history, surviving.index
+    if not surviving.matches(await history.read_entry(index)):
+        raise LogTruncated("the log has another entry at the last surviving index")
+    keys: dict[bytes, None] = {}
+    while entries := await history.read_after(index, _READ_BYTES_MAX):
+        keys.update((key, None) for key, _ in merge_shared_operations(entry.command or b"" for entry in entries))
+        index = entries[-1].at
+        await asyncio.sleep(0)
+    return keys
+
+
+async def _scan_written_keys(context: SiteContext, after: int) -> dict[bytes, None]:
+    """Return the shared keys whose records were last changed above an index."""
+    keys: dict[bytes, None] = {}
+    start = b"\x01"
+    while records := context.barrier.backend.scan_records(start)(_SLICE_KEYS):
+        keys.update((key, None) for key, record in records if is_shared_key(key) and read_record_index(record) > after)
+        start = records[-1][0] + b"\x00"
+        await asyncio.sleep(0)
+    return keys
+
+
+class _RevocationCollector:
+    """Derives the lost revocations and leases from the changed keys below `token/` and `lease/`."""
+
+    def __init__(self, context: SiteContext) -> None:
+        self._barrier, self._now = context.barrier, context.core.now()
+        self._lost: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
+        self._orphaning: set[str] = set()
+        self._due_times: dict[str, float] = {}  # the latest expiry of each token that the log mentions
+
+    def add(self, full_key: bytes, *, is_deleted: bool) -> None:
+        namespace_id, key = split_namespace(full_key.decode())
+        if key.startswith("token/id/"):
+            if is_deleted or decode_entry(self._barrier.read(full_key) or b"").revoked:
+                self._lost[namespace_id].tokens.append(key.removeprefix("token/id/"))
+        elif key.startswith("token/parent/") and is_deleted:
+            parent, _, child = key.removeprefix("token/parent/").partition("/")
+            stored = self._barrier.read(full_key.removesuffix(key.encode()) + b"token/id/" + child.encode())
+            if stored is not None and not decode_entry(stored).revoked:
+                self._orphaning.add(parent)
+        elif key.startswith("lease/due/"):
+            at, name = parse_due_key(key.removeprefix("lease/due/"))
+            token = name.rpartition("/")[2].partition(".")[0]
+            self._due_times[token] = max(at, self._due_times.get(token, 0.0))
+        elif key.startswith("lease/id/"):
+            stored = self._barrier.read(full_key)
+            if stored is None:
+                self._lost[namespace_id].lease_ids.append(key.removeprefix("lease/id/"))
+            elif not decode_lease(stored).is_token:
+                self._lost[namespace_id].leases.append(stored)
+
+    def finish(self) -> dict[str, LostRevocations]:
+        for lost in self._lost.values():
+            deleted, lost.tokens = lost.tokens, []
+            for token in deleted:
+                if DUE_IMMEDIATELY < self._due_times.get(token, 0.0) <= self._now:
+                    lost.expired_tokens.append(token)
+                else:
+                    (lost.orphaning_tokens if token in self._orphaning else lost.tokens).append(token)
+        return dict(self._lost)

@@ -1,0 +1,177 @@
+"""The messages between two sites, before encryption, and the activation token. No I/O.
+
+A site ignores unknown fields, so a later version can add some with defaults.
+"""
+
+import base64
+from typing import Final, Literal
+
+import msgspec
+from msgspec import msgpack
+
+from strongroom_cluster.shipping.envelope import KEYS_BYTES
+from strongroom_cluster.shipping.timelines import Position, Timeline
+from strongroom_node.sdk.errors import BadRequest
+
+LINK_PATH: Final = "sys/replication/dr/link"
+MEDIA_TYPE: Final = "application/octet-stream"
+
+REQUEST_BYTES_MAX: Final = 9 << 20
+"""The largest request holds one chunk of usage counters, of at most 8 MiB."""
+
+RESPONSE_BYTES_MAX: Final = 40 << 20
+"""The largest response holds one command, of at most 32 MiB."""
+
+TOKEN_CHARACTERS_MAX: Final = 16 << 10
+_TOKEN_PREFIX: Final = "dra."
+
+
+class SiteMessage(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A message or a part of one. It may hold keys, so its repr has no fields."""
+
+    def __repr__(self) -> str:
+        """Omit the fields."""
+        return f"<{type(self).__name__}>"
+
+
+class SiteView(SiteMessage, frozen=True):
+    """What a site reports about itself in every message."""
+
+    site: str
+    phase: str
+    timelines: tuple[Timeline, ...]
+    addresses: tuple[str, ...]
+    format: int
+    report: str = ""
+
+
+class Activate(SiteMessage, frozen=True, tag="activate"):
+    """The first request of a secondary, with the secret of its activation token."""
+
+    secret: bytes
+    ca_certificates: str = ""
+
+
+class Announce(SiteMessage, frozen=True, tag="announce"):
+    """A request that only exchanges the views."""
+
+
+class Pull(SiteMessage, frozen=True, tag="pull"):
+    """A request for the commands after a position.
+
+    `keyring_hash` identifies the secondary's keys, and `encryptions` counts their uses since the last pull.
+    """
+
+    position: Position
+    keyring_hash: bytes
+    may_wait: bool = False
+    encryptions: int = 0
+
+
+class CopyRequest(SiteMessage, frozen=True, tag="copy"):
+    """A request for the next part of the full copy `id`. Offset 0 starts the copy."""
+
+    id: bytes
+    offset: int = 0
+
+
+class LossQuery(SiteMessage, frozen=True, tag="loss"):
+    """A request for the loss report that the other site offers."""
+
+
+class UsageReport(SiteMessage, frozen=True, tag="usage"):
+    """A secondary's usage counters, for the primary to store."""
+
+    namespace_id: str
+    chunk: bytes
+
+
+class Shipment(SiteMessage, frozen=True, tag="shipment"):
+    """The response to a pull.
+
+    With `is_complete`, the commands reach what was the end of the log when the pull arrived, at `time`. The sender's
+    phase was then `phase`.
+    """
+
+    result: Literal["commands", "truncated", "diverged"]
+    commands: tuple[bytes, ...] = ()
+    position: Position = Position()
+    is_complete: bool = False
+    phase: str = ""
+    time: float = 0.0
+    keyring: bytes = b""
+
+
+class CopyPart(SiteMessage, frozen=True, tag="copy-part"):
+    """A part of a snapshot stream. The last part has the position, time, keyring and timelines of the snapshot."""
+
+    data: bytes
+    position: Position | None = None
+    time: float = 0.0
+    keyring: bytes = b""
+    timelines: tuple[Timeline, ...] = ()
+
+
+class Acknowledgment(SiteMessage, frozen=True, tag="done"):
+    """The response to the other requests. `data` is an encoded loss report."""
+
+    data: bytes = b""
+
+
+class Rejection(SiteMessage, frozen=True, tag="rejected"):
+    """The request had no effect. With `needs_ticket`, the sender repeats it with the ticket of this response."""
+
+    reason: str = ""
+    needs_ticket: bool = False
+
+
+RequestBody = Activate | Announce | Pull | CopyRequest | LossQuery | UsageReport
+ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
+
+
+class LinkRequest(SiteMessage, frozen=True):
+    """A request. The response echoes `nonce`. `ticket` is from an earlier response, and is valid only once."""
+
+    nonce: bytes
+    ticket: bytes
+    view: SiteView
+    body: RequestBody
+
+
+class LinkResponse(SiteMessage, frozen=True):
+    """A response, with the ticket for a later request."""
+
+    nonce: bytes
+    ticket: bytes
+    view: SiteView | None
+    body: ResponseBody
+
+
+class ActivationToken(SiteMessage, frozen=True, array_like=True):
+    """What a cluster needs to become the secondary `secondary_id`."""
+
+    cluster_id: str
+    primary_name: str
+    secondary_id: str
+    timeline: Timeline
+    addresses: tuple[str, ...]
+    public_keys: bytes
+    secret: bytes
+
+
+def encode_token(token: ActivationToken) -> str:
+    """Encode an activation token."""
+    return _TOKEN_PREFIX + base64.urlsafe_b64encode(msgpack.encode(token)).decode().rstrip("=")
+
+
+def decode_token(text: str) -> ActivationToken:
+    """Decode an activation token, ignoring whitespace and a byte order mark. Raises BadRequest."""
+    compact = "".join(text.removeprefix("\ufeff").split())
+    try:
+        data = base64.b64decode(compact.removeprefix(_TOKEN_PREFIX) + "=" * (-len(compact) % 4), b"-_", validate=True)
+        token = msgpack.decode(data, type=ActivationToken)
+    except (ValueError, msgspec.DecodeError):
+        token = None
+    if token is None or len(token.public_keys) != KEYS_BYTES:
+        raise BadRequest("token is not an activation token: use wrap_info.token from primary/secondary-token")
+    return token

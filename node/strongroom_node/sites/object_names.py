@@ -1,0 +1,86 @@
+"""Translate storage keys into the API paths of the objects that they hold, for the loss report."""
+
+from typing import Final
+
+from strongroom_node.engines.kv.catalog import NAME_FOLDERS, is_kv_mount
+from strongroom_node.namespaces.store import PREFIX as NAMESPACES_PREFIX
+from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import ROOT_ID
+from strongroom_node.sites.loss_report import LostChange
+from strongroom_storage.entry import TENANT_PREFIX
+
+_PATHS: Final = {
+    "sys/policy/acl/": "sys/policies/acl/",
+    "sys/policy/password/": "sys/policies/password/",
+    "sys/quota/": "sys/quotas/",
+    "core/config/": "sys/config/",
+    "core/audit/devices": "sys/audit",
+    "token/role/": "auth/token/roles/",
+    "identity/entity/id/": "identity/entity/id/",
+    "identity/group/id/": "identity/group/id/",
+    "mfa/": "identity/mfa/",
+    "oidc/": "identity/oidc/",
+}
+"""The path for each prefix of keys. The remaining records are indexes, counters, tokens and leases."""
+
+
+def split_namespace(key: str) -> tuple[str, str]:
+    """Return the ID of a key's namespace, and the key within it."""
+    if not key.startswith(TENANT_PREFIX):
+        return ROOT_ID, key
+    namespace_id, _, rest = key.removeprefix(TENANT_PREFIX).partition("/")
+    return namespace_id, rest
+
+
+class ObjectNames:
+    """Names keys by this site's namespaces and mounts."""
+
+    def __init__(self, tree: NamespaceTree) -> None:
+        self._tree = tree
+        self._mounts: dict[str, dict[str, Mount]] = {}
+
+    def describe(self, key: str, *, is_deleted: bool) -> LostChange | None:
+        """Return the change of the object that a key holds, or None if it holds no object of its own."""
+        try:
+            path = self._find_path(key)
+        except KeyError:
+            return LostChange(key, is_deleted, is_named=False)
+        return LostChange(path, is_deleted) if path else None
+
+    def _find_path(self, key: str) -> str:
+        """Return the object's path, or "". Raises KeyError if its namespace or mount does not exist here."""
+        namespace_id, key = split_namespace(key)
+        if key.startswith(NAMESPACES_PREFIX + "id/"):
+            return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
+        folder, _, rest = key.partition("/")
+        if folder in {"logical", "auth"}:
+            uuid, _, name = rest.partition("/")
+            path = _name_mount_record(self._get_mount(namespace_id, uuid), name)
+        elif key.startswith(("core/mounts/", "core/auth/")):
+            mount = self._get_mount(namespace_id, key.rpartition("/")[2])
+            path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
+        else:
+            path = next((new + key.removeprefix(old) for old, new in _PATHS.items() if key.startswith(old)), "")
+        return path and self._get_namespace_path(namespace_id) + path
+
+    def _get_namespace_path(self, namespace_id: str) -> str:
+        lineage = self._tree.store.find_by_id(namespace_id)
+        if lineage is None:
+            raise KeyError(namespace_id)
+        return lineage.namespace.path
+
+    def _get_mount(self, namespace_id: str, uuid: str) -> Mount:
+        if namespace_id not in self._mounts:
+            self._get_namespace_path(namespace_id)
+            mounts = self._tree.open(namespace_id).parts.mounts.all()
+            self._mounts[namespace_id] = {mount.uuid: mount for mount in mounts.values()}
+        return self._mounts[namespace_id][uuid]
+
+
+def _name_mount_record(mount: Mount, name: str) -> str:
+    """Return a secret's mount and name. Other engines name their records after their paths, as in `role/web`."""
+    if not is_kv_mount(mount) or name == "config":
+        return mount.path + name
+    folder, _, secret = name.partition("/")
+    return mount.path + secret if folder in {each.rstrip("/") for each in NAME_FOLDERS} else ""

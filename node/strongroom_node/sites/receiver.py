@@ -1,0 +1,147 @@
+"""The secondary's end of log shipping: its active node pulls the primary's commands and proposes them to its log."""
+
+import asyncio
+import time
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.shipping.local_keys import merge_shared_operations
+from strongroom_node.sdk.backoff import Backoff
+from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import SiteContext, hash_keyring
+from strongroom_node.sites.fencing import observe_peer
+from strongroom_node.sites.full_copy import copy_primary
+from strongroom_node.sites.link_client import REQUEST_TIMEOUT_SECONDS, LinkClient
+from strongroom_node.sites.loss_scan import build_loss_report
+from strongroom_node.sites.messages import Pull, Shipment, SiteView
+from strongroom_node.sites.state import Link, Phase, Progress
+from strongroom_storage.barrier.keyring import Keyring
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("replication")
+
+PULL_INTERVAL_SECONDS: Final = 0.1
+"""The least time between pulls that reach the end of the log. A pull costs the primary as much as three writes."""
+
+RETRY_BACKOFF: Final = Backoff(0.1, 2.0)
+
+COPY_BACKOFF: Final = Backoff(1.0, 60.0)
+"""The delay between full copies that do not lead to streaming. Each one reads the primary's entire store."""
+
+LOG_TOO_SHORT: Final = "the primary's log was compacted during the full copy; raise keep_log_bytes on the primary"
+DIVERGED: Final = (
+    "the primary has lost entries that this secondary has applied; promote this site, or call update-primary to"
+    " discard them"
+)
+
+
+class LogReceiver:
+    """Does whatever the phase of a secondary requires."""
+
+    def __init__(self, context: SiteContext, client: LinkClient) -> None:
+        self.complete_time = 0.0
+        """The primary's time at the last pull that reached the end of its log."""
+        self._context, self._store, self._client = context, context.store, client
+        self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
+        self._copies_in_a_row = 0
+
+    async def run(self) -> None:
+        """Follow the primary until canceled."""
+        failures = 0
+        while True:
+            try:
+                delay = await self._take_step()
+                failures = 0
+            except (RequestError, StorageError, ClusterError, OSError) as error:
+                failures += 1
+                delay = RETRY_BACKOFF.compute_delay(failures)
+                if self._context.problem != str(error):
+                    _log.warning("replication interrupted", reason=str(error))
+                self._context.problem = str(error)
+            await asyncio.sleep(delay)
+
+    def reset(self) -> None:
+        """Start without a delay, because the operator has named a primary."""
+        self._copies_in_a_row, self.complete_time, self._context.problem = 0, 0.0, ""
+
+    async def pull(self, link: Link, *, may_wait: bool, seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
+        """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
+        context, progress, sent_at = self._context, self._store.read_latest_progress(), time.monotonic()
+        request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, self._count_encryptions())
+        shipment, view = await self._client.call(link, request, Shipment, seconds)
+        await observe_peer(context, link, view)
+        if shipment.keyring and self._is_current(link, progress):
+            is_adopted = await context.barrier.keyring.adopt(Keyring.decode(shipment.keyring))
+            self._reported_encryptions = (0, 0)
+            shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
+        if not self._is_current(link, progress):
+            return replace(shipment, is_complete=False)
+        if shipment.result == "commands":
+            await self._apply(shipment, progress, view)
+        else:
+            await self._stop_streaming(shipment)
+        if shipment.is_complete:
+            self.complete_time, self._copies_in_a_row, context.problem = shipment.time, 0, ""
+            if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
+                context.current_at = max(context.current_at, sent_at)
+        return shipment
+
+    async def _take_step(self) -> float:
+        """Take the next step, and return the delay before the following one."""
+        context, state = self._context, self._store.read_latest()
+        if state.needs_report:
+            report = await build_loss_report(context, state.surviving)
+            state = replace(self._store.read_latest(), needs_report=False, own_report=report.id)
+            await self._store.write(state, loss_report.build_records(report))
+            _log.warning("lost writes listed", changes=len(report.changes), exact=report.is_exact)
+            return 0.0
+        if state.phase is Phase.COPYING:
+            if self._copies_in_a_row:
+                context.problem = context.problem or LOG_TOO_SHORT
+                await asyncio.sleep(COPY_BACKOFF.compute_delay(self._copies_in_a_row))
+            await copy_primary(context, self._client, state.links[state.upstream], self._count_copy)
+            return 0.0
+        if state.phase is not Phase.STREAMING:
+            return PULL_INTERVAL_SECONDS
+        started = time.monotonic()
+        shipment = await self.pull(state.links[state.upstream], may_wait=True)
+        return max(0.0, started + PULL_INTERVAL_SECONDS - time.monotonic()) if shipment.is_complete else 0.0
+
+    def _count_copy(self) -> None:
+        self._copies_in_a_row += 1
+
+    def _is_current(self, link: Link, progress: Progress) -> bool:
+        """Return whether the role, the primary and the position are still those of a pull."""
+        state = self._store.read_latest()
+        upstream = state.links.get(state.upstream)
+        is_following = state.phase is Phase.STREAMING and upstream is not None and upstream.peer_keys == link.peer_keys
+        return is_following and self._store.read_latest_progress() == progress
+
+    async def _apply(self, shipment: Shipment, progress: Progress, view: SiteView) -> None:
+        state = self._store.read_latest()
+        # An unchanged position is stored again if it is still in flight, because freshness requires it to be applied.
+        if shipment.position != progress.position or self._store.is_applying:
+            reached = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
+            applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), reached)
+            if view.timelines != state.timelines and view.timelines and view.timelines[-1].site == view.site:
+                await self._store.write(replace(state, timelines=view.timelines))
+            await applied
+
+    async def _stop_streaming(self, shipment: Shipment) -> None:
+        state = self._store.read_latest()
+        if shipment.result == "diverged":
+            _log.error("replication stopped", reason=DIVERGED)
+            await self._store.write(replace(state, phase=Phase.DIVERGED, needs_snapshot=True))
+        else:
+            _log.warning("full copy needed", reason="the primary's log does not continue this site's position")
+            await self._store.write(replace(state, phase=Phase.COPYING))
+
+    def _count_encryptions(self) -> int:
+        """Return the uses of the active key since the last call. They count against the limit of the shared key."""
+        status = self._context.barrier.keyring.status()
+        (term, reported), self._reported_encryptions = self._reported_encryptions, (status.term, status.encryptions)
+        return status.encryptions - reported if term == status.term else 0

@@ -1,0 +1,144 @@
+"""Change a site's role: enable or disable replication, demote a primary, and promote a secondary."""
+
+import asyncio
+import time
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.timelines import TIMELINES_MAX, Timeline, build_position
+from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.sites import loss_report
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.link_client import LinkClient, LinkFailed
+from strongroom_node.sites.loss_report import LossReport
+from strongroom_node.sites.messages import Acknowledgment, Announce
+from strongroom_node.sites.state import PROGRESS_KEY, REPLICATION_FORMAT, Phase, SiteState
+from strongroom_storage.crypto.entropy import random_uuid
+
+if TYPE_CHECKING:
+    from strongroom_node.sites.receiver import LogReceiver
+
+_log = structlog.get_logger("replication")
+
+PROBE_TIMEOUT_SECONDS: Final = 2.0
+"""How long a promotion waits for each address of the primary before it considers that site lost."""
+
+CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
+"""How long a promotion pulls from a primary that responds. Clients time out after a minute."""
+
+_SETTLE_SECONDS: Final = 0.005
+
+
+def require_phase(state: SiteState, phases: Collection[Phase], problem: str) -> None:
+    """Raise BadRequest unless the site is in one of the phases."""
+    if state.phase not in phases:
+        raise BadRequest(f"{problem}; this cluster's mode is {state.mode}")
+
+
+def require_replication_format(context: SiteContext) -> None:
+    """Raise BadRequest while a node of this cluster runs a version without replication."""
+    if context.cluster_format < REPLICATION_FORMAT:
+        raise BadRequest("some nodes of this cluster run a version without replication; upgrade all of them first")
+
+
+async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> None:
+    """Make this cluster a primary. On a primary, only change how much of its log it retains."""
+    state = context.store.read_latest()
+    require_phase(state, {Phase.DISABLED, Phase.RUNNING}, "a secondary becomes the primary by secondary/promote")
+    if state.phase is Phase.RUNNING and keep_log_bytes is None:
+        raise BadRequest("replication is already enabled on this cluster")
+    require_replication_format(context)
+    if state.phase is Phase.DISABLED:
+        timeline = Timeline(1, build_position(context.site_id, context.history.end))
+        state = replace(state, phase=Phase.RUNNING, cluster_id=random_uuid(), timelines=(timeline,))
+    await context.store.write(replace(state, keep_log_bytes=keep_log_bytes or state.keep_log_bytes))
+
+
+async def disable(context: SiteContext, mode: str) -> None:
+    """End replication on a cluster of this mode. The cluster keeps its data, and accepts writes."""
+    state = context.store.read_latest()
+    if state.mode != mode:
+        raise BadRequest(f"this cluster is not a {mode}; its mode is {state.mode}")
+    await context.store.write(SiteState(), {PROGRESS_KEY: None, **loss_report.build_records(None)})
+    _log.warning("replication disabled", mode=mode)
+
+
+async def demote(context: SiteContext) -> None:
+    """Stop accepting writes. No shared record changes after this write."""
+    state = context.store.read_latest()
+    require_phase(state, {Phase.RUNNING}, "only a primary can be demoted")
+    await context.store.write(replace(state, phase=Phase.DEMOTED))
+    _log.warning("primary demoted")
+
+
+async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> LossReport:
+    """Make this secondary the primary of a new timeline, and return what is known to be lost. Raises BadRequest."""
+    store = context.store
+    _require_promotable(context, store.read_latest(), is_forced=is_forced)
+    is_exact = await _catch_up(context, client, receiver, is_forced=is_forced)
+    while store.is_applying:  # noqa: ASYNC110 -- at most one write, which another task awaits
+        await asyncio.sleep(_SETTLE_SECONDS)
+    state, progress = store.read_latest(), store.read_progress()
+    _require_promotable(context, state, is_forced=is_forced)
+    start = build_position(context.site_id, context.history.end)
+    if state.timelines[-1].site == context.site_id:  # it continues its own history
+        fork, last_time, is_exact = start, context.core.now(), False
+    else:
+        fork, last_time = progress.position, max(progress.time, receiver.complete_time)
+    timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork, is_exact)
+    promoted = SiteState(
+        phase=Phase.RUNNING,
+        cluster_id=state.cluster_id,
+        timelines=(*state.timelines, timeline)[-TIMELINES_MAX:],
+        links=state.links,
+        keep_log_bytes=state.keep_log_bytes,
+        serves_reads=state.serves_reads,
+        max_staleness_seconds=state.max_staleness_seconds,
+        copies=state.copies,
+        merged_report=state.merged_report,
+    )
+    report = LossReport(is_exact=is_exact, last_index=fork.index, last_time=last_time)
+    await store.write(promoted, {PROGRESS_KEY: None, **loss_report.build_records(report)})
+    _log.warning("secondary promoted", timeline=timeline.number, exact=is_exact, last_index=fork.index)
+    return report
+
+
+def _require_promotable(context: SiteContext, state: SiteState, *, is_forced: bool) -> None:
+    if not state.is_secondary:
+        raise BadRequest(f"only a secondary can be promoted; this cluster's mode is {state.mode}")
+    if not state.timelines:
+        raise BadRequest("this secondary has not completed its first copy, so it has none of the primary's data")
+    if state.timelines[-1].site == context.site_id and not is_forced:
+        raise BadRequest(
+            "this site was the primary, and another one may have been promoted since; set force to promote it anyway"
+        )
+
+
+async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> bool:
+    """Pull what the primary still has to offer. Return whether it is demoted and this site has all its writes."""
+    state = context.store.read_latest()
+    link = state.links.get(state.upstream)
+    if link is None or state.timelines[-1].site == context.site_id:
+        return False
+    try:
+        _, view = await client.call(link, Announce(), Acknowledgment, PROBE_TIMEOUT_SECONDS)
+    except LinkFailed:
+        return False
+    if view.phase == Phase.RUNNING and not is_forced:
+        raise BadRequest("the primary is still accepting writes; demote it first, or set force to fence it")
+    if view.timelines and view.timelines[-1].number > state.superseded_by:
+        await context.store.write(replace(context.store.read_latest(), superseded_by=view.timelines[-1].number))
+    deadline, problem = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS, "this secondary is still behind"
+    try:
+        while context.store.read_latest().phase is Phase.STREAMING and time.monotonic() < deadline:
+            shipment = await receiver.pull(link, may_wait=False)
+            if shipment.is_complete:
+                return shipment.phase == Phase.DEMOTED
+    except LinkFailed as error:
+        problem = str(error)
+    if is_forced:
+        return False
+    raise Unavailable(f"the last writes of the old primary were not received ({problem}); retry, or set force")

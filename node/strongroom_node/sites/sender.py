@@ -1,0 +1,162 @@
+"""The primary's end of log shipping: respond to pulls and to requests for a full copy. It stores no position."""
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.command import encode_write
+from strongroom_cluster.errors import LogTruncated
+from strongroom_cluster.history import CommittedEntry
+from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
+from strongroom_cluster.shipping.timelines import build_position
+from strongroom_cluster.snapshots.stream import ReadView, stream_snapshot
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sites.context import SiteContext, hash_keyring
+from strongroom_node.sites.messages import CopyPart, CopyRequest, Pull, Shipment
+from strongroom_node.sites.state import Link, Phase
+from strongroom_storage.errors import StoreCorrupt
+
+_log = structlog.get_logger("replication")
+
+SHIPMENT_BYTES_MAX: Final = 1 << 20
+"""The secondary applies a shipment as one command, which blocks its event loop like two full group commits."""
+
+COPY_PART_BYTES: Final = 1 << 20
+
+PULL_WAIT_SECONDS: Final = 0.5
+"""How long a pull waits for a write. An idle secondary's lag stays below twice this."""
+
+COPY_IDLE_SECONDS: Final = 60.0
+"""An abandoned copy is closed after this time, because its view keeps the store from reusing pages."""
+
+
+@dataclass(slots=True)
+class _Copy:
+    """A full copy in progress. `last_part` describes the snapshot, and has no data."""
+
+    id: bytes
+    view: ReadView
+    chunks: Iterator[bytes]
+    last_part: CopyPart
+    offset: int = 0
+    expiry: asyncio.TimerHandle | None = field(default=None)
+
+
+class LogSender:
+    """Serves the shared records of a primary, and of a demoted one until it follows another site."""
+
+    def __init__(self, context: SiteContext) -> None:
+        self._context = context
+        self._copies: dict[str, _Copy] = {}
+
+    async def ship_commands(self, link: Link, pull: Pull) -> Shipment:
+        """Return the commands after a position, without their local records. Raises BadRequest."""
+        context, history, position = self._context, self._context.history, pull.position
+        phase = await self._confirm_source(link)
+        end, now = history.end.at, context.core.now()
+        if position.site != context.site_id:
+            return Shipment("truncated", phase=phase)
+        context.get_contact(link.id).index = position.index
+        try:
+            if position.index > end or not position.matches(await history.read_entry(position.index)):
+                return Shipment("diverged", phase=phase)
+            if pull.may_wait:
+                await history.wait_for_entry(position.index, PULL_WAIT_SECONDS)
+            entries = await history.read_after(position.index, SHIPMENT_BYTES_MAX)
+        except LogTruncated:
+            return Shipment("truncated", phase=phase)
+        self._require_source(link)
+        keyring = context.get_keyring()
+        context.barrier.keys.by_term[keyring.active.term].sealed += max(pull.encryptions, 0)
+        reached = build_position(position.site, entries[-1]) if entries else position
+        return Shipment(
+            "commands",
+            tuple(_strip_local_records(entries)),
+            reached,
+            reached.index >= end,
+            phase,
+            now,
+            b"" if hash_keyring(keyring) == pull.keyring_hash else keyring.encode(),
+        )
+
+    async def read_copy_part(self, link: Link, request: CopyRequest) -> CopyPart:
+        """Return the next part of a snapshot of the shared records. Raises BadRequest if it must start again."""
+        if not request.offset:
+            await self._confirm_source(link)
+            self._close_copy(link.id)
+            self._copies[link.id] = self._start_copy(request.id)
+            _log.info("full copy started", id=link.id)
+        self._require_source(link)
+        copy = self._copies.get(link.id)
+        if copy is None or (copy.id, copy.offset) != (request.id, request.offset):
+            raise BadRequest("the full copy was interrupted")
+        if copy.expiry is not None:
+            copy.expiry.cancel()
+        copy.expiry = asyncio.get_running_loop().call_later(COPY_IDLE_SECONDS, self._close_copy, link.id)
+        copy.offset = -1  # no other request may read meanwhile
+        try:
+            data, is_last = await asyncio.to_thread(_read_part, copy.chunks)
+        except StoreCorrupt as error:
+            raise BadRequest("the full copy was interrupted") from error
+        copy.offset = request.offset + len(data)
+        if not is_last:
+            return CopyPart(data)
+        if self._copies.get(link.id) is copy:
+            self._close_copy(link.id)
+        last = copy.last_part
+        return CopyPart(data, last.position, last.time, last.keyring, last.timelines)
+
+    def close(self) -> None:
+        """Abort all copies."""
+        for link_id in list(self._copies):
+            self._close_copy(link_id)
+
+    async def _confirm_source(self, link: Link) -> Phase:
+        """Return the phase once this node has applied every acknowledged write."""
+        await self._context.core.require_active()
+        return self._require_source(link)
+
+    def _require_source(self, link: Link) -> Phase:
+        state = self._context.store.state
+        current = state.links.get(link.id)
+        if current is None or current.peer_keys != link.peer_keys:  # it must not get the key that revocation adds
+            raise BadRequest("this secondary was revoked")
+        if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
+            raise BadRequest("the other site is not the primary; call update-primary with a token of the primary")
+        return state.phase
+
+    def _start_copy(self, copy_id: bytes) -> _Copy:
+        context = self._context
+        position, keyring = build_position(context.site_id, context.history.end), context.get_keyring().encode()
+        last_part = CopyPart(b"", position, context.core.now(), keyring, context.store.state.timelines)
+        view, index, term = context.core.store.open_read_view()
+        records = (record for record in view.items() if is_shared_key(record[0]))
+        return _Copy(copy_id, view, stream_snapshot(records, index, term), last_part)
+
+    def _close_copy(self, link_id: str) -> None:
+        copy = self._copies.pop(link_id, None)
+        if copy is not None:
+            copy.view.close()
+            if copy.expiry is not None:
+                copy.expiry.cancel()
+
+
+def _strip_local_records(entries: list[CommittedEntry]) -> Iterator[bytes]:
+    """Yield the commands. Most have no key below `core/`, and are shipped without being decoded."""
+    for entry in entries:
+        if entry.command and b"core/" in entry.command:
+            yield encode_write(merge_shared_operations([entry.command]))
+        elif entry.command:
+            yield entry.command
+
+
+def _read_part(chunks: Iterator[bytes]) -> tuple[bytes, bool]:
+    part = bytearray()
+    for chunk in chunks:
+        part += chunk
+        if len(part) >= COPY_PART_BYTES:
+            return bytes(part), False
+    return bytes(part), True

@@ -1,0 +1,195 @@
+"""Replication as the core uses it: assembles the parts, and follows the node's lifecycle."""
+
+import asyncio
+import math
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+from msgspec import msgpack
+
+from strongroom_node.core.ceremonies.generate_root import GenerateRoot
+from strongroom_node.core.cluster.interface import Loop
+from strongroom_node.ha.gateway import KIND
+from strongroom_node.sdk.errors import RequestError, Sealed, Unavailable
+from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.sites import status
+from strongroom_node.sites.admission import CoreSiteGate
+from strongroom_node.sites.announcer import Announcer
+from strongroom_node.sites.context import Contact, SiteContext
+from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
+from strongroom_node.sites.link_server import LinkServer
+from strongroom_node.sites.messages import MEDIA_TYPE, Acknowledgment, UsageReport
+from strongroom_node.sites.receiver import LogReceiver
+from strongroom_node.sites.sender import LogSender
+from strongroom_node.sites.state import Phase, SiteState
+from strongroom_storage.errors import CommitUnknown, StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.core.core import Core
+
+LINK_KIND: Final = "site-link"
+"""A message to the active node: another site's request, as a standby received it."""
+
+STATUS_KIND: Final = "site-status"
+"""A request to the active node for its `ActiveStatus`."""
+
+STATUS_INTERVAL_SECONDS: Final = 0.25
+"""How often a secondary's standby learns the lag. This adds to its own."""
+
+STATUS_TIMEOUT_SECONDS: Final = 2.0
+
+
+class ActiveStatus(msgspec.Struct):
+    """What only the active node knows, because it alone talks to the other sites."""
+
+    lag_seconds: float
+    problem: str
+    contacts: dict[str, Contact]
+
+
+class ReplicationService:
+    """One node's part in replication."""
+
+    def __init__(self, core: "Core", gate: CoreSiteGate) -> None:
+        """Construct the parts without reading or starting anything."""
+        self._core, self.gate, self.store = core, gate, gate.store
+        self.context = context = SiteContext(core, gate.store)
+        self.client = LinkClient(context)
+        self.receiver = LogReceiver(context, self.client)
+        self._sender = LogSender(context)
+        self._server = LinkServer(context, self._sender)
+        self._announcer = Announcer(context, self.client)
+        self._is_secondary = asyncio.Event()
+        self.operation_tokens = GenerateRoot(
+            core.keeper.key_store, gate.create_operation_token, gate.revoke_operation_token
+        )
+        gate.attach(context, self._announcer)
+        if core.cluster.gateway is not None:
+            core.cluster.gateway.wait_for_foreign_index = gate.wait_for_foreign_index
+        self.store.on_changed.append(self._on_state_changed)
+        core.store.log.after_apply(self.store.refresh)
+        core.parts.metrics.readings.append(partial(status.collect_metrics, context))
+
+    # --- lifecycle
+
+    def on_unsealed(self) -> None:
+        """Load the role before any request is handled. A primary holds requests back until `query_other_sites`."""
+        self.context.current_at, self.context.started_time = -math.inf, self._core.now()
+        self.store.reload()
+        self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
+
+    async def query_other_sites(self) -> None:
+        """Find out whether another site was promoted while this node was sealed."""
+        try:
+            if self.gate.is_starting:
+                await self._announcer.query_at_startup()
+        finally:
+            self.gate.set_starting(is_starting=False)
+
+    async def on_became_active(self) -> None:
+        """Store what the startup query found, before the role decides which duties start."""
+        self.store.refresh()
+        await self._announcer.store_startup_views()
+
+    def get_active_loops(self) -> Mapping[str, Loop]:
+        """Return the duties of the site's role."""
+        state = self.store.state
+        loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.phase else {}
+        return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
+
+    def on_duties_stopped(self) -> None:
+        """Release what the active node holds for other sites."""
+        self._sender.close()
+
+    async def close(self) -> None:
+        """Drop the connections, link keys and key shares, because the node is being sealed."""
+        self.gate.is_starting = False
+        self.operation_tokens.reset()
+        self._sender.close()
+        self._server.reset()
+        self.context.load_keys.cache_clear()
+        await self.client.close()
+        self.store.unload()
+
+    def _on_state_changed(self, previous: SiteState) -> None:
+        state, context = self.store.state, self.context
+        context.history.retain(state.keep_log_bytes if state.phase else 0)
+        (self._is_secondary.set if state.is_secondary else self._is_secondary.clear)()
+        upstream, previous_upstream = state.links.get(state.upstream), previous.links.get(previous.upstream)
+        if (upstream and upstream.peer_keys) != (previous_upstream and previous_upstream.peer_keys):
+            context.current_at = -math.inf
+            self.receiver.reset()
+        if state.mode != previous.mode and self._core.activity.is_tracking:
+            self.operation_tokens.reset()
+            if state.is_secondary or previous.is_secondary:
+                self._core.on_role_changed()
+            elif state.phase and self._core.is_active and "site announcer" not in self._core.duties:
+                self._core.duties.start("site announcer", self._announcer.run)
+
+    # --- other sites
+
+    async def handle_link_message(self, message: bytes) -> EncodedResponse:
+        """Respond to another site's request on the active node, or pass it on to that node."""
+        core = self._core
+        if core.store.barrier.is_sealed:
+            raise Sealed
+        if core.cluster.gateway is not None and not core.is_active:
+            await core.cluster.gateway.obtain_read_index()
+            self._server.find_link(message)  # so that an unknown caller cannot load the active node
+            return await core.cluster.gateway.send({KIND: LINK_KIND}, message)
+        return await self.handle_forwarded_link_message(message)
+
+    async def handle_forwarded_link_message(self, message: bytes) -> EncodedResponse:
+        """Respond to another site's request on the active node."""
+        return EncodedResponse(200, await self._server.handle(message), MEDIA_TYPE)
+
+    async def send_usage(self, namespace_id: str, chunk: bytes) -> None:
+        """Send a secondary's usage counters to the primary. Raises Unavailable or CommitUnknown."""
+        state = self.store.state
+        if state.phase is not Phase.STREAMING or self.context.lag_seconds > status.CONNECTED_SECONDS:
+            raise Unavailable("the primary is unreachable")
+        try:
+            await self.client.call(state.links[state.upstream], UsageReport(namespace_id, chunk), Acknowledgment)
+        except LinkRejected:
+            raise
+        except LinkFailed as error:
+            raise CommitUnknown("the primary did not confirm the usage counters") from error
+
+    # --- status
+
+    async def read_status(self) -> dict[str, Any]:
+        """Return the site's status. A standby includes what the active node knows, if it responds."""
+        if self.store.state.phase:
+            await self._fetch_active_status()
+        return status.build_status(self.context)
+
+    def encode_active_status(self) -> EncodedResponse:
+        """Respond to a standby's request for the status."""
+        context = self.context
+        return EncodedResponse(
+            200, msgpack.encode(ActiveStatus(context.lag_seconds, context.problem, context.contacts))
+        )
+
+    async def track_lag(self) -> None:
+        """Keep the lag of a secondary's standby current, until canceled."""
+        while True:
+            await self._is_secondary.wait()
+            await self._fetch_active_status()
+            await asyncio.sleep(STATUS_INTERVAL_SECONDS)
+
+    async def _fetch_active_status(self) -> None:
+        context, gateway, sent_at = self.context, self._core.cluster.gateway, time.monotonic()
+        if gateway is None or self._core.is_active:
+            return
+        with suppress(RequestError, StorageError, TimeoutError):
+            async with asyncio.timeout(STATUS_TIMEOUT_SECONDS):
+                response = await gateway.send({KIND: STATUS_KIND}, b"")
+                await gateway.obtain_read_index()  # the lag applies to this node once it has the same entries
+            if response.status == 200:
+                active = msgpack.decode(response.body, type=ActiveStatus)
+                context.current_at = max(context.current_at, sent_at - active.lag_seconds)
+                context.problem, context.contacts = active.problem, active.contacts

@@ -1,0 +1,222 @@
+"""A site's role and its links to other sites, as stored in one local record, and its position in the primary's log."""
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, SITE_STATE_KEY
+from strongroom_cluster.shipping.timelines import Position, Timeline
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import RootKeyInvalid
+from strongroom_storage.log import Operation
+from strongroom_storage.write_future import WriteFuture
+
+REPLICATION_FORMAT: Final = 3
+"""The first format whose nodes know the roles. An older active node on a secondary would revoke leases."""
+
+KEEP_LOG_BYTES_DEFAULT: Final = 1 << 30
+MAX_STALENESS_SECONDS_DEFAULT: Final = 10.0
+
+PROGRESS_KEY: Final = SITE_PREFIX + b"progress"
+
+
+class Phase(StrEnum):
+    """What a site is doing: the `state` of its status. All after `RUNNING` are phases of a secondary."""
+
+    DISABLED = ""
+    RUNNING = "running"
+    COPYING = "copying"
+    STREAMING = "stream-wals"
+    DIVERGED = "diverged"
+    DEMOTED = "idle"
+    FENCED = "fenced"
+
+
+class Link(msgspec.Struct, frozen=True, kw_only=True):
+    """The connection to one other site. Until that site has used its activation token, `peer_keys` is empty."""
+
+    id: str
+    own_id: str
+    """The other site's name for this one."""
+    private_keys: bytes
+    public_keys: bytes
+    peer_keys: bytes = b""
+    peer_site: str = ""
+    peer_format: int = 0
+    peer_addresses: tuple[str, ...] = ()
+    """The `api_addr` of the other site's nodes, as it last reported them."""
+    address: str = ""
+    """The operator's address for the other site. If set, no other is used."""
+    ca_certificates: str = ""
+    secret_hash: bytes = b""
+    secret_expire_time: float = 0.0
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Return the addresses at which to reach the other site."""
+        return (self.address,) if self.address else self.peer_addresses
+
+    def __repr__(self) -> str:
+        """Omit the keys."""
+        return f"<Link {self.id}>"
+
+
+class SiteState(msgspec.Struct, frozen=True, kw_only=True):
+    """The replication state of one site."""
+
+    phase: Phase = Phase.DISABLED
+    cluster_id: str = ""
+    """The ID that all sites share."""
+    timelines: tuple[Timeline, ...] = ()
+    """The history of this site's shared records, oldest first."""
+    superseded_by: int = 0
+    """The number of the timeline that fenced this site."""
+    links: dict[str, Link] = {}
+    upstream: str = ""
+    """The ID of the link to the primary."""
+    keep_log_bytes: int = KEEP_LOG_BYTES_DEFAULT
+    serves_reads: bool = False
+    max_staleness_seconds: float = MAX_STALENESS_SECONDS_DEFAULT
+    copies: int = 0
+    needs_report: bool = False
+    """Whether this site has lost writes, those after `surviving`, and has not listed them yet."""
+    surviving: Position | None = None
+    needs_snapshot: bool = False
+    """Whether the state has records that the primary lacks, and must be saved before a full copy replaces it."""
+    own_report: str = ""
+    """The ID of the loss report that this site offers to the primary."""
+    merged_report: str = ""
+    """The ID of the last loss report that this site has received."""
+    operation_token_hash: bytes = b""
+    operation_token_expire_time: float = 0.0
+
+    @property
+    def is_secondary(self) -> bool:
+        """Return whether another site writes the shared records."""
+        return self.phase not in {Phase.DISABLED, Phase.RUNNING}
+
+    @property
+    def mode(self) -> str:
+        """Return the role in Vault's terms."""
+        return "secondary" if self.is_secondary else "primary" if self.phase else "disabled"
+
+    @property
+    def active_links(self) -> list[Link]:
+        """Return the links whose activation is complete."""
+        return [link for link in self.links.values() if link.peer_keys]
+
+    def with_link(self, link: Link) -> "SiteState":
+        """Return a copy with a new or changed link."""
+        return replace(self, links={**self.links, link.id: link})
+
+
+class Progress(msgspec.Struct, frozen=True, array_like=True):
+    """How far a secondary has applied the primary's log. It has every write up to `time`, by the primary's clock."""
+
+    position: Position = Position()
+    time: float = 0.0
+
+
+_DISABLED: Final = SiteState()
+_decode_state: Final = msgpack.Decoder(SiteState).decode
+_decode_progress: Final = msgpack.Decoder(Progress).decode
+
+
+class SiteStore:
+    """Reads and writes the records, and keeps the barrier's write fence in step with the role.
+
+    Call `refresh` after each applied entry. Requests then read `state` without touching the store.
+    """
+
+    def __init__(self, barrier: Barrier) -> None:
+        self.barrier = barrier
+        self.state = _DISABLED
+        """The applied state, as of the last `refresh` while unsealed."""
+        self.on_changed: list[Callable[[SiteState], None]] = []
+        """Called with the previous state."""
+        self._generation = -1
+        self._demotions_in_flight = 0
+        self._is_frozen = False
+
+    def refresh(self, _index: int = 0) -> None:
+        """Pick up an applied change of the state."""
+        barrier = self.barrier
+        generation = barrier.generation("config")
+        if generation == self._generation or barrier.is_sealed or barrier.keys.is_behind:
+            return
+        try:
+            barrier.keys.refresh()
+        except RootKeyInvalid:
+            return  # the node serves nothing until it has the new root key
+        stored = barrier.read(SITE_STATE_KEY)
+        previous, self.state = self.state, _DISABLED if stored is None else _decode_state(stored)
+        self._generation = generation
+        self._update_fence()
+        if self.state != previous:
+            for listener in self.on_changed:
+                listener(previous)
+
+    def reload(self) -> None:
+        """Read the state again after an unseal, or after the store was replaced."""
+        self._generation, self._is_frozen = -1, False
+        self.refresh()
+
+    def unload(self) -> None:
+        """Drop the link keys, because the node is being sealed. The role stays in force until `reload`."""
+        self.state = replace(self.state, links={})
+
+    def read_latest(self) -> SiteState:
+        """Return the state including writes in flight. Pass a change of it to `write` without awaiting in between."""
+        stored = self._read_latest(SITE_STATE_KEY)
+        return _DISABLED if stored is None else _decode_state(stored)
+
+    def read_progress(self) -> Progress:
+        """Return the applied progress."""
+        return self.barrier.whole.get_checked(PROGRESS_KEY.decode(), _decode_progress) or Progress()
+
+    def read_latest_progress(self) -> Progress:
+        """Return the progress including writes in flight."""
+        stored = self._read_latest(PROGRESS_KEY)
+        return Progress() if stored is None else _decode_progress(stored)
+
+    @property
+    def is_applying(self) -> bool:
+        """Return whether records from the primary are in flight."""
+        return PROGRESS_KEY in self.barrier.in_flight.values
+
+    def write(self, state: SiteState, records: Mapping[bytes, bytes | None] | None = None) -> WriteFuture:
+        """Queue a new state with other local records. A site that becomes a secondary rejects shared writes at once."""
+        self.barrier.admit()
+        encoded = None if state == _DISABLED else msgpack.encode(state)
+        committed = self.barrier.submit({SITE_STATE_KEY: encoded, **(records or {})})
+        if state.is_secondary:
+            self._demotions_in_flight += 1
+            self._update_fence()
+            committed.add_done_callback(self._end_demotion)
+        return committed
+
+    def apply_shipped(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
+        """Queue the primary's operations in one transaction with the progress, so that each is applied once."""
+        self.barrier.admit()
+        return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, shipped=operations)
+
+    def set_frozen(self, *, is_frozen: bool) -> None:
+        """Start or stop rejecting local writes too, which the installation of a full copy would discard."""
+        self._is_frozen = is_frozen
+        self._update_fence()
+
+    def _read_latest(self, key: bytes) -> bytes | None:
+        in_flight = self.barrier.in_flight.values
+        return in_flight[key] if key in in_flight else self.barrier.read(key)
+
+    def _end_demotion(self) -> None:
+        self._demotions_in_flight -= 1
+        self._update_fence()
+
+    def _update_fence(self) -> None:
+        is_fenced = self.state.is_secondary or self._demotions_in_flight > 0
+        self.barrier.fence.prefixes = () if self._is_frozen else LOCAL_PREFIXES if is_fenced else None

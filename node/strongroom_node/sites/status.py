@@ -1,0 +1,75 @@
+"""The replication status and metrics of a site."""
+
+import math
+from collections.abc import Iterator
+from typing import Any, Final
+
+from strongroom_node.sdk.timestamps import format_micros, micros
+from strongroom_node.sites.context import SiteContext
+from strongroom_node.sites.receiver import DIVERGED
+from strongroom_node.sites.state import Link, Phase
+from strongroom_node.telemetry.metrics import MetricReading
+
+CONNECTED_SECONDS: Final = 5.0
+"""A site that has sent nothing for this long is disconnected. A secondary pulls at least twice per second."""
+
+
+def build_status(context: SiteContext) -> dict[str, Any]:
+    """Return the data of `sys/replication/dr/status`."""
+    state = context.store.state
+    if state.phase is Phase.DISABLED:
+        return {"mode": "disabled"}
+    applied_index = context.core.store.applied_index
+    status: dict[str, Any] = {
+        "mode": state.mode,
+        "state": state.phase.value,
+        "cluster_id": state.cluster_id,
+        "timeline": state.timelines[-1].number if state.timelines else 0,
+        "copies": state.copies,
+        "keep_log_bytes": state.keep_log_bytes,
+        "last_wal": applied_index,
+    }
+    if not state.is_secondary:
+        return status | {
+            "last_dr_wal": applied_index,
+            "known_secondaries": sorted(state.links),
+            "secondaries": [_describe_link(context, state.links[name]) for name in sorted(state.links)],
+        }
+    upstream, lag = state.links.get(state.upstream), context.lag_seconds
+    return status | {
+        "last_remote_wal": context.store.read_progress().position.index,
+        "secondary_id": "" if upstream is None else upstream.own_id,
+        "primaries": [] if upstream is None else [_describe_link(context, upstream)],
+        "lag_seconds": round(lag, 3) if math.isfinite(lag) else None,
+        "last_error": DIVERGED if state.phase is Phase.DIVERGED else context.problem,
+    }
+
+
+def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
+    contact = context.get_contact(link.id)
+    is_connected = bool(contact.time) and context.core.now() - contact.time < CONNECTED_SECONDS
+    description: dict[str, Any] = {
+        "node_id": link.id,
+        "api_address": contact.address or next(iter(link.addresses), ""),
+        "connection_status": "connected" if is_connected else "disconnected",
+        "last_heartbeat": format_micros(micros(contact.time)) if contact.time else "",
+        "last_error": contact.error,
+    }
+    return description if context.store.state.is_secondary else description | {"last_remote_wal": contact.index}
+
+
+def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
+    """Yield the readings of an unsealed node with replication."""
+    state = context.store.state
+    if context.barrier.is_sealed or context.barrier.keys.is_behind or state.phase is Phase.DISABLED:
+        return
+    yield MetricReading("core.replication.dr.primary", float(not state.is_secondary))
+    yield MetricReading("core.replication.dr.secondary", float(state.is_secondary))
+    if not state.is_secondary:
+        yield MetricReading("replication.wal.last_dr_wal", context.core.store.applied_index)
+        return
+    progress, lag = context.store.read_progress(), context.lag_seconds
+    yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
+    # After a restart during an outage no pull has returned, and an alert must still fire: compare the clocks.
+    known_time = progress.time or context.started_time
+    yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.core.now() - known_time)
