@@ -1,7 +1,9 @@
 """The services that a process has once, and that the components of all its namespaces share."""
 
 import time
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
+from typing import Any
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.config import CoreConfig
@@ -55,6 +57,7 @@ class NodeServices:
         self.installed_plugins = find_installed_plugins()
         self.path_tables: PathTables = {}
         self.closing_engines = BackgroundTasks()
+        self.move_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
         self.lease_pacer = Pacer()
         self.lockouts = LockoutTables(config.user_lockout)
         self.policy_budgets = PolicyCacheBudgets()

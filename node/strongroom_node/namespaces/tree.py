@@ -32,7 +32,7 @@ class NamespaceRuntime:
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         node = tree.node
         self.parts = parts = build_components(node, NamespaceLinks(tree, lineage))
-        self.moves = MountManager(parts)
+        self.moves = MountManager(parts, node.move_statuses)
         self.logins = LoginProcessor(parts)
         self.periodic = PeriodicRunner(parts.mounts, parts.router.get_route)
         self.guard = None if parts.namespace.is_root else TenantGuard(node, lineage)

@@ -8,7 +8,7 @@ from support.namespaces import create_namespaces, create_token
 
 from strongroom_node.identity import lockout
 from strongroom_node.sdk.cache_budget import CacheBudget
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.mount import Mount, MountConfig
 
 
@@ -78,3 +78,11 @@ def test_the_caches_of_all_namespaces_share_one_limit():
     for cache, key in ((first, 1), (second, 1), (first, 2), (first, 1), (second, 2)):
         budget.put(cache, key, "value")
     assert (sorted(first), sorted(second)) == ([1, 2], [2])
+
+
+async def test_the_status_of_a_remount_outlives_an_eviction_and_stays_in_its_namespace(node):
+    moved = await node.ask("update", "a/sys/remount", **{"from": "kv", "to": "moved"})
+    path = f"sys/remount/status/{moved.data['migration_id']}"
+    node.core.namespaces.evict(node.ids["a"])
+    assert (await node.ask("read", f"a/{path}")).data["migration_info"]["status"] == "success"
+    assert isinstance(await node.refusal("read", f"b/{path}"), NotFound)

@@ -12,8 +12,8 @@ from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.mount import Mount
 
-STATUSES_MAX = 100
-"""The number of recent moves whose status is kept in memory."""
+STATUSES_MAX = 1000
+"""The number of recent moves whose status is kept in memory, for all namespaces together."""
 
 _log = structlog.get_logger("core")
 
@@ -21,9 +21,10 @@ _log = structlog.get_logger("core")
 class MountManager:
     """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
-    def __init__(self, parts: Components) -> None:
+    def __init__(self, parts: Components, statuses: OrderedDict[tuple[str, str], dict[str, Any]]) -> None:
+        """`statuses` are by namespace and migration ID. They are the node's, so that they outlive an eviction."""
         self._parts = parts
-        self._statuses: OrderedDict[str, dict[str, Any]] = OrderedDict()
+        self._statuses = statuses
 
     async def enable(self, mount: Mount) -> None:
         """Enable a new mount."""
@@ -111,11 +112,11 @@ class MountManager:
                 )
 
     def _record_status(self, migration: str, info: dict[str, Any]) -> None:
-        self._statuses[migration] = info
+        self._statuses[self._parts.namespace.id, migration] = info
         while len(self._statuses) > STATUSES_MAX:
             self._statuses.popitem(last=False)
 
     def get_move_status(self, migration: str) -> dict[str, Any] | None:
         """Return the status of a move, or None if it is unknown."""
-        info = self._statuses.get(migration)
+        info = self._statuses.get((self._parts.namespace.id, migration))
         return None if info is None else {"migration_id": migration, "migration_info": info}
