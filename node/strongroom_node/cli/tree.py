@@ -85,11 +85,14 @@ _NAMESPACE = CommandGroup(
     {
         "create": _make_leaf("namespace:CREATE", "Creates a namespace"),
         "delete": _make_leaf("namespace:DELETE", "Deletes a namespace"),
+        "limit": _make_leaf("namespace:LIMIT", "Sets the limits of a namespace"),
         "list": _make_leaf("namespace:LIST", "Lists child namespaces"),
         "lock": _make_leaf("namespace:LOCK", "Locks the API of a namespace"),
         "lookup": _make_leaf("namespace:LOOKUP", "Looks up a namespace"),
         "patch": _make_leaf("namespace:PATCH", "Patches a namespace"),
+        "scan": _make_leaf("namespace:SCAN", "Lists all descendant namespaces"),
         "unlock": _make_leaf("namespace:UNLOCK", "Unlocks the API of a namespace"),
+        "usage": _make_leaf("namespace:USAGE", "Shows the usage and limits of namespaces"),
     },
 )
 _AUTOPILOT = CommandGroup(

@@ -1,16 +1,28 @@
-"""`namespace create`, `patch`, `delete`, `list`, `lookup`, `lock` and `unlock`."""
+"""The `namespace` commands: create, change, list, lock, limit and delete namespaces."""
 
+import re
+from functools import partial
 from typing import Final
 
-from strongroom_client.request import clean_path
+from strongroom_client.request import Query, clean_path
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import fetch_and_print_keys
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
+from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
-from strongroom_node.cli.output import print_secret, print_value
+from strongroom_node.cli.output import print_secret, print_value, print_warnings
 
-METADATA: Final = Flag("custom-metadata", "A key=value note. May be repeated.", kind="key=value")
+METADATA: Final = Flag("custom-metadata", "Metadata as key=value. May be repeated.", kind="key=value")
+
+_COUNTS: Final = ("bytes", "leases", "mounts", "namespaces")
+_BYTE_UNITS: Final = {"": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
+_LIMIT_FLAGS: Final = (
+    Flag("max-bytes", "Stored bytes without tokens and leases, such as 100MiB."),
+    Flag("max-leases", "Leases and service tokens."),
+    Flag("max-mounts", "Secrets engines and auth methods."),
+    Flag("max-namespaces", "Descendant namespaces."),
+    Flag("rate", "Requests per second on each node, from all clients together."),
+)
 
 
 def _create_namespace(context: Context) -> int:
@@ -33,21 +45,84 @@ def _patch_namespace(context: Context) -> int:
 
 def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
-    context.call("Error deleting namespace", "DELETE", f"sys/namespaces/{path}", not_found_ok=True)
-    context.streams.print_line(f"Success! Namespace deleted at: {path}")
+    query: Query = {"force": "true"} if context.flags.get_bool("force") else {}
+    url = f"sys/namespaces/{path}"
+    secret = context.call("Error deleting namespace", "DELETE", url, query=query, not_found_ok=True).envelope()
+    if secret is not None and secret.warnings:
+        print_warnings(context, secret.warnings)
+    elif secret is not None and secret.data and (remains := _describe_deletion(context, url)):
+        context.streams.print_line(f"Deletion of the namespace {path} has started, and continues{remains}.")
+    else:
+        context.streams.print_line(f"Success! Namespace deleted at: {path}")
     return OK
 
 
-def _list_namespaces(context: Context) -> int:
+def _describe_deletion(context: Context, url: str) -> str:
+    """Return the end of a sentence about a deletion in progress, or "" if the namespace is gone."""
+    try:
+        data = context.call("Error reading namespace", "GET", url, not_found_ok=True).data()
+    except CommandFailed:  # the token may delete, but not read
+        return " in the background"
+    if data.get("leases_left"):
+        return f" until its leases are revoked; {data['leases_left']:,} are left"
+    return " in the background" if data else ""
+
+
+def _print_namespaces(context: Context, verb: str) -> int:
+    """Print the result of a `list` or a `scan`."""
+    query: dict[str, str | list[str]] = {verb: "true"}
     if context.format != "table" or context.flags.get_bool("detailed"):
-        return fetch_and_print_keys(context, "sys/namespaces", {"list": "true"})
-    reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query={"list": "true"}, not_found_ok=True)
+        return fetch_and_print_keys(context, "sys/namespaces", query)
+    reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query=query, not_found_ok=True)
     keys = reply.data().get("keys")
     if not isinstance(keys, list) or not keys:
         context.streams.print_stderr("No namespaces found")
         return SERVER_ERROR
     context.streams.print_line("\n".join(["Keys", "----", *(str(key) for key in keys)]))
     return OK
+
+
+def _print_usage(context: Context) -> int:
+    failed, path = "Error reading usage", "".join(f"{clean_path(name)}/" for name in context.arguments)
+    own = context.call(failed, "GET", f"{path}sys/usage/namespace").data()
+    listing = context.call(failed, "GET", f"{path}sys/usage/namespace", query={"list": "true"}, not_found_ok=True)
+    children = listing.data().get("key_info") or {}
+    if context.format != "table":
+        return print_value(context, {**own, "children": children})
+    rows = [
+        [name, *(_format_usage(usage, key) for key in _COUNTS), f"{usage['rate']:,}/s" if usage["rate"] else "none"]
+        for name, usage in (*children.items(), ("(total)", own))
+    ]
+    context.streams.print_table(("Namespace", *map(str.capitalize, _COUNTS), "Rate Limit"), rows)
+    return OK
+
+
+def _format_usage(usage: dict[str, int], key: str) -> str:
+    limit = usage[f"max_{key}"]
+    return f"{usage[key]:,} of {limit:,}" if limit else f"{usage[key]:,}"
+
+
+def _set_limits(context: Context) -> int:
+    parent, slash, name = clean_path(context.arguments[0]).rpartition("/")
+    url = f"{parent}{slash}sys/quotas/namespace/{name}"
+    limits = {
+        flag.name.replace("-", "_"): _parse_limit(flag.name, text)
+        for flag in _LIMIT_FLAGS
+        if (text := context.flags.get_string(flag.name))
+    }
+    if not limits:
+        raise UsageFailed("Give at least one limit, such as -max-leases=1000. `namespace usage` shows the limits")
+    context.call("Error setting limits", "PUT", url, limits)
+    return print_secret(context, context.call("Error reading limits", "GET", url).envelope())
+
+
+def _parse_limit(name: str, text: str) -> int:
+    units = _BYTE_UNITS if name == "max-bytes" else {"": 1}
+    match = re.fullmatch(r"([0-9]{1,15}) ?([A-Za-z]*)", text)
+    if match is None or match[2].lower() not in units:
+        example = "100MiB" if name == "max-bytes" else "100"
+        raise UsageFailed(f"-{name} must be a whole number such as {example}, or 0 for no limit")
+    return int(match[1]) * units[match[2].lower()]
 
 
 def _look_up_namespace(context: Context) -> int:
@@ -88,25 +163,56 @@ CREATE: Final = Command(
     arguments_max=1,
 )
 PATCH: Final = CREATE._replace(
-    help="Changes the notes of a namespace.",
+    help="Changes the custom metadata of a namespace.",
     run=_patch_namespace,
-    flags=(*OUTPUT, METADATA, Flag("remove-custom-metadata", "A note to remove. May be repeated.", kind="strings")),
+    flags=(*OUTPUT, METADATA, Flag("remove-custom-metadata", "A key to remove. May be repeated.", kind="strings")),
 )
-DELETE: Final = Command("[options] PATH", "Deletes a namespace.", _delete_namespace, arguments_min=1, arguments_max=1)
+DELETE: Final = Command(
+    "[options] PATH",
+    "Deletes a namespace that has no children, with all its data, and revokes its leases. This cannot be undone.",
+    _delete_namespace,
+    flags=(Flag("force", "Abandon the leases that cannot be revoked. Needs sudo.", kind="bool"),),
+    arguments_min=1,
+    arguments_max=1,
+)
 LIST: Final = Command(
     "[options]",
     "Lists the namespaces below the one of -namespace.",
-    _list_namespaces,
+    partial(_print_namespaces, verb="list"),
     flags=(FORMAT, Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")),
+)
+SCAN: Final = LIST._replace(
+    help="Lists all descendants of the namespace of -namespace.", run=partial(_print_namespaces, verb="scan")
+)
+USAGE: Final = Command(
+    "[options] [PATH]",
+    """Shows the usage and the limits of each child of a namespace, and of the namespace with all its descendants.
+
+    $ vault namespace usage""",
+    _print_usage,
+    flags=(FORMAT,),
+    arguments_max=1,
+)
+LIMIT: Final = Command(
+    "[options] PATH",
+    """Sets limits for a namespace together with its descendants. 0 removes a limit; omitted limits are kept.
+
+    $ vault namespace limit -max-bytes=100MiB -max-leases=10000 team""",
+    _set_limits,
+    flags=(*OUTPUT, *_LIMIT_FLAGS),
+    arguments_min=1,
+    arguments_max=1,
 )
 LOOKUP: Final = Command(
     "[options] PATH", "Describes a namespace.", _look_up_namespace, flags=(FORMAT,), arguments_min=1, arguments_max=1
 )
 LOCK: Final = Command(
     "[options] [PATH]",
-    "Closes the API of a namespace and those below it.",
+    "Locks the API of a namespace and its descendants, and prints the unlock key.",
     _lock_namespace,
     flags=(FORMAT,),
     arguments_max=1,
 )
-UNLOCK: Final = LOCK._replace(help="Opens the API of a locked namespace again.", run=_unlock_namespace)
+UNLOCK: Final = LOCK._replace(
+    help="Unlocks the API of a namespace, with -unlock-key or with sudo.", run=_unlock_namespace
+)
