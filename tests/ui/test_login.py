@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from support.authenticator import Authenticator
 from support.browser import API, unique
+from support.namespaces import EVERYTHING
 from support.openid import CLIENT_ID, CLIENT_SECRET, running_provider
 from support.slapd import ADMIN, ADMIN_PASSWORD, PEOPLE
 
@@ -159,3 +160,66 @@ def test_our_provider_logs_a_user_in_and_redirects_only_to_the_client(open_tab, 
     credentials = {key: client[key] for key in ("client_id", "client_secret")}
     exchange = {"grant_type": "authorization_code", "code": returned["code"][0], "redirect_uri": target}
     assert api.write("identity/oidc/provider/default/token", **exchange, **credentials)["id_token"]
+
+
+@pytest.fixture
+def tenant(api):
+    """A namespace with the child `c`, a KV secret, and the administrator `ann` at `auth/staff/`."""
+    name = unique("team")
+    api.write(f"sys/namespaces/{name}")
+    api.write(f"{name}/sys/namespaces/c")
+    api.write(f"{name}/sys/policies/acl/admin", policy=EVERYTHING)
+    api.write(f"{name}/sys/auth/staff", type="userpass", config={"listing_visibility": "unauth"})
+    api.write(f"{name}/auth/staff/users/ann", password="ann-pw", token_policies="admin")
+    api.write(f"{name}/c/sys/mounts/shop", type="kv-v2")
+    api.write(f"{name}/c/shop/data/db", data={"password": "x"})
+    return name
+
+
+def test_a_tenant_logs_in_and_picks_a_namespace(open_tab, tenant):
+    tab = open_tab(bypass_csp=True)
+    tab.load()
+    tab.page.get_by_label("Namespace").fill(tenant)
+    tab.page.keyboard.press("Tab")
+    expect(tab.page.get_by_label("Method")).to_contain_text("staff/")
+    submit_password(tab, "staff")
+    tab.expect_title("Home")
+    picker, navigation = tab.page.get_by_label("Namespace", exact=True), tab.page.get_by_role("navigation", name="Main")
+    expect(picker.locator("option")).to_have_text([tenant, f"{tenant}/c"])
+    expect(navigation).to_contain_text("Policies")
+    for title in ("Cluster", "Backups", "Audit log"):
+        expect(navigation).not_to_contain_text(title)
+    picker.select_option(f"{tenant}/c")
+    navigation.get_by_role("link", name="shop").click()
+    tab.click("db")
+    tab.expect_text("password")
+    expect(picker).to_have_value(f"{tenant}/c")
+    tab.check_accessibility()
+
+
+def test_a_token_opens_its_own_namespace_and_an_unknown_one_is_named(open_tab, api, tenant):
+    tab = open_tab()
+    tab.log_in(api.send("POST", f"{tenant}/auth/staff/login/ann", {"password": "ann-pw"})[1]["auth"]["client_token"])
+    picker = tab.page.get_by_label("Namespace", exact=True)
+    expect(picker).to_have_value(tenant)
+    tab.allow("status of 404")
+    tab.go(f"?namespace={tenant}/gone")
+    tab.expect_text("namespace not found")
+    picker.select_option(tenant)
+    tab.expect_text("staff")
+
+
+def test_the_provider_of_a_namespace_logs_its_users_in(open_tab, api, tenant):
+    target, oidc = f"{api.address}/v1/sys/health", f"{tenant}/identity/oidc"
+    api.write(f"{oidc}/client/wiki", redirect_uris=[target], assignments=["allow_all"])
+    client = {key: api.read(f"{oidc}/client/wiki")[key] for key in ("client_id", "client_secret")}
+    discovery = api.send("GET", f"{oidc}/provider/default/.well-known/openid-configuration")[1]
+    query = {"client_id": client["client_id"], "response_type": "code", "scope": "openid", "redirect_uri": target}
+    tab = open_tab()
+    tab.allow("favicon")
+    tab.page.goto(f"{discovery['authorization_endpoint']}?{urlencode({**query, 'state': 's'})}")
+    submit_password(tab, "staff")
+    tab.page.wait_for_url(f"{target}?*")
+    (code,) = parse_qs(urlsplit(tab.page.url).query)["code"]
+    path = discovery["token_endpoint"].partition("/v1/")[2]
+    assert api.write(path, grant_type="authorization_code", code=code, redirect_uri=target, **client)["id_token"]

@@ -1,6 +1,6 @@
 // Every request to the server, and its errors. The token exists only in this module's memory.
 
-import { currentRoute, encodePath } from "./router.js";
+import { currentNamespace, encodePath } from "./router.js";
 
 const TIMEOUT_MS = 95_000; // just above the server's default max_request_duration
 const CAPABILITY_PATHS_MAX = 1000;
@@ -34,7 +34,7 @@ export function formatURL({ method, path, query }) {
 }
 
 /**
- * Send `{method, path, query, body, signal}` and return the response body: `{}` if it is empty, and null if a read or
+ * Send `{method, path, query, body, signal, namespace}` and return the response body: `{}` if it is empty, and null if a read or
  * list finds nothing. Throws APIError.
  */
 export async function send(request) {
@@ -45,7 +45,7 @@ export async function send(request) {
 	const headers = {
 		"X-Vault-Request": "true",
 		"X-Vault-Token": request.token ?? token,
-		"X-Vault-Namespace": currentRoute().query.namespace,
+		"X-Vault-Namespace": request.namespace ?? currentNamespace(),
 		"Content-Type": body && "application/json",
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list
 	};
@@ -72,7 +72,7 @@ function decodeResponse(request, response, text, isRead) {
 	const body = text && isJSON ? parseJSON(text) : text ? { data: { text } } : {};
 	if (status < 300) return body;
 	// The 404 for a deleted version of a secret still describes that version.
-	if (status === 404 && isRead) return Object.keys(body.data ?? {}).length ? body : null;
+	if (status === 404 && isRead && body.errors?.[0] !== "namespace not found") return Object.keys(body.data ?? {}).length ? body : null;
 	const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
 	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
 	if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));

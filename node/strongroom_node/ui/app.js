@@ -2,17 +2,17 @@
 
 import { openLogin } from "./pages/login.js";
 import { mount, redraw } from "./render.js";
-import { formatRoute, translateVaultPath } from "./router.js";
+import { formatRoute, setNamespace, translateVaultPath } from "./router.js";
 import { isSealed, session, sessionEvents, startSession } from "./session.js";
 
 const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
-const provider = vaultPath?.match(/^identity\/oidc\/provider\/([^/]+)\/authorize$/)?.[1];
+const [, issuerNamespace, provider] = vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
 let view = () => null;
 let controller = new AbortController();
 
 async function openScreen(signal) {
 	if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
-	if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, signal);
+	if (provider && !isSealed()) return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
 	if (!session.token && !isSealed()) return openLogin();
 	return (await import("./shell.js")).openShell(signal);
 }
@@ -32,6 +32,7 @@ if (vaultPath?.endsWith("/oidc/callback")) {
 		const { namespace, version } = Object.fromEntries(new URLSearchParams(location.search));
 		history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
 	}
+	if (issuerNamespace) setNamespace(decodeURI(issuerNamespace));
 	sessionEvents.addEventListener("change", switchScreen);
 	startSession().then(switchScreen);
 }

@@ -1,6 +1,7 @@
 // What the server offers to this token: its mounts, and their OpenAPI documents.
 
-import { loadCapabilities, read } from "./api.js";
+import { loadCapabilities, read, send } from "./api.js";
+import { session } from "./session.js";
 
 const ICONS = {
 	kv: "key", generic: "key", cubbyhole: "box", database: "database", pki: "certificate", cert: "certificate",
@@ -10,7 +11,7 @@ const ICONS = {
 const documents = new Map();
 
 /** `mounts` have a full `path`, such as `auth/ldap/`. `endpoints` are the OpenAPI paths of `sys/`. */
-export const catalog = { mounts: [], searchablePKI: [], endpoints: {}, can: () => false };
+export const catalog = { namespaces: [], mounts: [], searchablePKI: [], endpoints: {}, can: () => false };
 
 export const findIcon = (type, isAuth) => ICONS[type] ?? (isAuth ? "user" : "box");
 
@@ -33,6 +34,13 @@ export async function refreshMounts() {
 	const can = await loadCapabilities(pki.map((path) => `${path}inventory`));
 	catalog.searchablePKI = pki.filter((path) => can(`${path}inventory`, "read"));
 	for (const path of documents.keys()) if (path !== "sys/") documents.delete(path);
+}
+
+/** List the token's own namespace, and those below it in which the token has a permission. */
+export async function refreshNamespaces() {
+	const namespace = session.token.namespace_path ?? "";
+	const body = await send({ method: "GET", path: "sys/internal/ui/namespaces", namespace });
+	catalog.namespaces = ["", ...(body?.data.keys ?? [])].map((path) => (namespace + path).slice(0, -1));
 }
 
 /** Load everything for a new token or namespace. `paths` are those whose capabilities the navigation needs. */

@@ -39,9 +39,16 @@ export function translateVaultPath(path) {
 }
 
 export const currentRoute = () => parseRoute(location.hash);
+export const currentNamespace = () => currentRoute().query.namespace?.replace(/^\/|\/$/g, "") ?? "";
+
+/** Change the current route's namespace without opening the route. */
+export function setNamespace(namespace) {
+	const { path, query } = currentRoute();
+	history.replaceState(null, "", formatRoute(path, { ...query, namespace }));
+}
 
 /** Return the link to a route in the current namespace. */
-export const link = (path, query) => formatRoute(path, { namespace: currentRoute().query.namespace, ...query });
+export const link = (path, query) => formatRoute(path, { namespace: currentNamespace(), ...query });
 
 /** Open a route. Opening the current route loads its data again. */
 export function navigate(path, query) {

@@ -1,7 +1,8 @@
 // Who is logged in. Tabs share the token over a BroadcastChannel, so it is never stored.
 
-import { events, getToken, read, send, setToken, write } from "./api.js";
+import { events, getToken, read, send, setToken } from "./api.js";
 import { redraw } from "./render.js";
+import { currentNamespace, setNamespace } from "./router.js";
 
 /** `token` is the result of lookup-self, `seal` the node's seal status, and `notice` says why a session ended. */
 export const session = { token: null, expiresAt: 0, isOwned: false, seal: null, notice: "" };
@@ -14,6 +15,7 @@ let wasActive = false;
 
 export const isSealed = () => Boolean(session.seal?.sealed);
 const notify = () => sessionEvents.dispatchEvent(new Event("change"));
+const writeSelf = (verb) => send({ method: "POST", path: `auth/token/${verb}-self`, namespace: "" });
 const share = () => channel.postMessage({ type: "login", token: getToken(), isOwned: session.isOwned });
 
 async function lookUp(token) {
@@ -25,6 +27,8 @@ async function lookUp(token) {
 async function adopt(token, isOwned) {
 	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
 	setToken(token);
+	const home = session.token.namespace_path ?? ""; // a token is valid only there and below
+	if (!`${currentNamespace()}/`.startsWith(home)) setNamespace(home.slice(0, -1));
 	notify();
 }
 
@@ -44,14 +48,14 @@ export async function logIn(token, { isOwned }) {
 export async function logOut() {
 	let notice = "";
 	if (session.isOwned) {
-		await write("auth/token/revoke-self").catch((error) => (notice = `The token was not revoked: ${error.message}`));
+		await writeSelf("revoke").catch((error) => (notice = `The token was not revoked: ${error.message}`));
 	}
 	channel.postMessage({ type: "logout" });
 	clear(notice);
 }
 
 export async function renew() {
-	const { auth } = await write("auth/token/renew-self");
+	const { auth } = await writeSelf("renew");
 	session.expiresAt = Date.now() + auth.lease_duration * 1000;
 	channel.postMessage({ type: "renewed", expiresAt: session.expiresAt });
 }

@@ -1,7 +1,7 @@
 // The frame around every page after login: navigation, the top bar, keyboard shortcuts, and each page's lifetime.
 
 import { getToken } from "./api.js";
-import { catalog, findMount, loadCatalog, refreshMounts } from "./catalog.js";
+import { catalog, findMount, loadCatalog, refreshMounts, refreshNamespaces } from "./catalog.js";
 import { Button, Icon } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer, openDialog } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder, Time } from "./components/page.js";
@@ -12,7 +12,7 @@ import { Properties } from "./components/table.js";
 import { formatSpan } from "./format.js";
 import { findPage, isAvailable, listPermitted, PAGES } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
-import { currentRoute, navigate } from "./router.js";
+import { currentNamespace, currentRoute, navigate } from "./router.js";
 import { isSealed, logOut, renew, session } from "./session.js";
 
 const PLACEHOLDER_DELAY_MS = 150; // a faster page replaces the previous one without a flash
@@ -103,9 +103,12 @@ async function openPage(state) {
 
 async function loadPage(state, signal) {
 	const route = currentRoute();
-	if (state.namespace !== (route.query.namespace ?? "")) {
+	const namespace = currentNamespace();
+	if (state.namespace !== namespace) {
+		state.namespace = null;
+		refreshNamespaces().then(redraw, () => {});
 		await loadCatalog(PAGES.filter((page) => page.needs).map((page) => page.needs[0]));
-		state.namespace = route.query.namespace ?? "";
+		state.namespace = namespace;
 		clearStatus();
 		loadWidgets(state);
 	} else if (!route.path || !findPage(route.path)) {
@@ -130,8 +133,10 @@ async function loadWidgets(state) {
 }
 
 function handleShortcut(state, event) {
-	if (event.key === "Escape") state.isMenuOpen = false;
-	if (event.key === "Escape") redraw();
+	if (event.key === "Escape") {
+		state.isMenuOpen = false;
+		redraw();
+	}
 	if (event.target.matches("input, textarea, select") || document.querySelector("dialog")) return;
 	const isCommand = event.ctrlKey || event.metaKey;
 	if (event.key === "/" && !isCommand) document.getElementById("search").select();

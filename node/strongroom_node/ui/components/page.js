@@ -4,7 +4,7 @@ import { formatCLI, formatCurl, formatPolicy, OPERATIONS, VERBS } from "../copy_
 import { formatRelative, formatTime } from "../format.js";
 import { isAvailable } from "../pages/registry.js";
 import { h } from "../render.js";
-import { currentRoute, link, reload } from "../router.js";
+import { currentNamespace, link, reload } from "../router.js";
 import { Button, Field, Icon, Options } from "./basics.js";
 import { openDialog } from "./dialog.js";
 import { copyText } from "./status.js";
@@ -60,7 +60,7 @@ export const CodeBlock = (text, what) => h("div", { class: "code" },
 
 function openCopyAs(candidates) {
 	const requests = candidates.filter(Boolean);
-	const { namespace } = currentRoute().query;
+	const namespace = currentNamespace();
 	let index = 0;
 	const Block = (title, text) => h("div", { class: "field" }, h("h3", null, title), CodeBlock(text, title));
 	openDialog("Copy as", () => h("div", { class: "stack tight" },

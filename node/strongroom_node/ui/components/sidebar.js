@@ -3,9 +3,9 @@
 import { catalog } from "../catalog.js";
 import { listPermitted } from "../pages/registry.js";
 import { h } from "../render.js";
-import { link } from "../router.js";
+import { currentNamespace, link, navigate } from "../router.js";
 import { session } from "../session.js";
-import { Brand, Icon } from "./basics.js";
+import { Brand, Field, Icon, Options } from "./basics.js";
 
 const MOUNTS_MAX = 12; // per group; the home page lists and filters all of them
 const GROUPS = ["Secrets engines", "Auth methods", "Access", "Operations"];
@@ -21,6 +21,14 @@ function listEntries(group, path) {
 	];
 }
 
+function NamespacePicker() {
+	const value = currentNamespace();
+	const paths = [...new Set([...catalog.namespaces, value])];
+	const onchange = (event) => navigate("", { namespace: event.target.value });
+	return paths.some(Boolean) && Field({ id: "namespace", label: "Namespace", tag: "select", value, onchange },
+		Options(paths.map((path) => [path, path || "root"])));
+}
+
 export function Sidebar({ path, pageID, onclick }) {
 	const Entry = (entry, isCurrent) => h("li", null,
 		h("a", { href: link(entry.path), "aria-current": isCurrent ? "page" : null, onclick },
@@ -31,6 +39,7 @@ export function Sidebar({ path, pageID, onclick }) {
 		.sort((a, b) => b.path.length - a.path.length);
 	return h("nav", { class: "sidebar", id: "sidebar", "aria-label": "Main" },
 		Brand(),
+		NamespacePicker(),
 		h("ul", null, Entry({ path: "", icon: "home", title: "Home" }, path === "")),
 		groups.map(([group, entries]) => h("div", { key: group },
 			h("p", { class: "caption" }, group),

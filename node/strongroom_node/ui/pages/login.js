@@ -3,6 +3,7 @@
 import { send } from "../api.js";
 import { Button, Field, focus, Notice, Options, Standalone } from "../components/basics.js";
 import { h, redraw } from "../render.js";
+import { currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
 
 const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP", oidc: "OIDC", okta: "Okta", radius: "RADIUS" };
@@ -11,10 +12,7 @@ const METHODS = { token: "Token", userpass: "Username and password", ldap: "LDAP
 export function openLogin(purpose) {
 	const state = { choice: "token", advertised: {}, values: {}, mfa: null, error: "", isBusy: false };
 	document.title = "Log in · Strongroom";
-	send({ method: "GET", path: "sys/internal/ui/mounts", token: "" }).then((body) => {
-		state.advertised = body?.data.auth ?? {};
-		redraw();
-	}, () => {}); // every method can still be chosen by its type
+	loadMethods(state);
 	return () => Standalone(state.mfa ? "Verify your identity" : "Log in",
 		purpose && h("p", { class: "muted" }, purpose),
 		session.notice && Notice("info", session.notice),
@@ -23,6 +21,14 @@ export function openLogin(purpose) {
 			Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
 			state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
 			state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back")));
+}
+
+async function loadMethods(state) {
+	// After an error, every method can still be chosen by its type.
+	const body = await send({ method: "GET", path: "sys/internal/ui/mounts", token: "" }).catch(() => {});
+	state.advertised = body?.data.auth ?? {};
+	if (!(state.choice in { ...METHODS, ...state.advertised })) state.choice = "token";
+	redraw();
 }
 
 const normalizeType = (type) => (type === "jwt" ? "oidc" : type);
@@ -50,6 +56,8 @@ function MethodFields(state) {
 			Input(state, "password", "Password", { type: "password", autocomplete: "current-password", error }),
 		],
 		type !== "token" && !advertised[choice] && Input(state, "mount", "Mount path", { required: false, placeholder: type }),
+		Field({ id: "namespace", label: "Namespace", placeholder: "root", value: currentRoute().query.namespace ?? "",
+			oninput: (event) => setNamespace(event.target.value.trim()), onchange: () => loadMethods(state) }),
 	];
 }
 

@@ -63,7 +63,7 @@ function redirect(query, parameters) {
 const openedAt = Date.now();
 
 /** Log the user in, request an authorization code from our provider, and redirect to the client with it. */
-export async function openAuthorize(provider, signal) {
+export async function openAuthorize(provider, namespace, signal) {
 	const query = readQuery();
 	const prompts = query.prompt?.split(" ") ?? [];
 	if (!session.token && Date.now() - openedAt < OTHER_TAB_WAIT_MS) {
@@ -79,7 +79,7 @@ export async function openAuthorize(provider, signal) {
 		const { prompt, ...body } = query;
 		// The server then accepts only a token that was created after this page opened.
 		if (prompts.includes("login")) body.max_age = Math.ceil((Date.now() - openedAt) / 1000) + 1;
-		const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body });
+		const { code } = await send({ method: "POST", path: `identity/oidc/provider/${decodeURIComponent(provider)}/authorize`, body, namespace });
 		return redirect(query, { code });
 	} catch (failure) {
 		const { error, error_description } = failure.body ?? {};

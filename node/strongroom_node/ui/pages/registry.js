@@ -2,7 +2,7 @@
 //
 //   id, load   A name, and the import of a module whose default export is `async (page) => view` (see shell.js).
 //   path       The page's route. `matches(path, mount)` claims further routes.
-//   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as during a rolling upgrade.
+//   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as in a namespace or during an upgrade.
 //   when       A further condition, such as a mount of some type.
 //   menu       `{group, title, icon}` of the sidebar entry, shown if the token has `needs`: `[path, ...capabilities]`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
@@ -13,7 +13,7 @@ import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
 
 /** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
-export const SYSTEM_TOOLS = /^sys\/(policies\/password|quotas|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
+export const SYSTEM_TOOLS = /^sys\/(namespaces|policies\/password|quotas|wrapping\/(un|re)wrap|wrapping\/lookup|tools)/;
 
 export const PAGES = [
 	{ id: "home", path: "", load: () => import("./home.js") },
@@ -40,11 +40,11 @@ export const PAGES = [
 		load: () => import("./denied.js"), examples: ["sys/explain?path=secret/data/team/db&operation=delete"],
 	},
 	{
-		id: "cluster", path: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
+		id: "cluster", path: "sys/ha-status", endpoint: "sys/ha-status", menu: { group: "Operations", title: "Cluster", icon: "cluster" }, needs: ["sys/ha-status", "read"],
 		load: () => import("./cluster/index.js"), widget: () => import("./cluster/monitor.js"),
 	},
 	{
-		id: "backups", path: "sys/storage/raft/snapshot-auto/", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
+		id: "backups", path: "sys/storage/raft/snapshot-auto/", endpoint: "sys/storage/raft/snapshot", menu: { group: "Operations", title: "Backups and drills", icon: "archive" },
 		needs: ["sys/storage/raft/snapshot-auto/config/", "list", "sudo"], load: () => import("./backups.js"),
 	},
 	{
