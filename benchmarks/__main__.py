@@ -20,6 +20,7 @@ PROGRAMS = {
     "report": "benchmarks.report.run",
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",
+    "namespaces": "benchmarks.macro.namespaces",
     "search": "benchmarks.macro.search",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",

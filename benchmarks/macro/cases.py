@@ -5,9 +5,9 @@ from dataclasses import MISSING, dataclass, fields, replace
 from typing import Any
 
 from benchmarks.macro.certificates import CERTIFICATES
-from benchmarks.macro.workloads import WORKLOADS
+from benchmarks.macro.workloads import NAMESPACE_WORKLOADS, WORKLOADS
 
-EVERY = {**WORKLOADS, **CERTIFICATES}
+EVERY = {**WORKLOADS, **CERTIFICATES, **NAMESPACE_WORKLOADS}
 """All workloads by their names; certificates have a plan of their own."""
 
 CLOSED, OPEN = "closed", "open"

@@ -258,6 +258,42 @@ WORKLOADS: dict[str, Workload | Mix | Spread] = {
 }
 """What is compared. `BRIEF_TOKEN` is not: what ends later would disturb what is measured then."""
 
+IN_NAMESPACE = {"X-Vault-Namespace": "tenant"}
+
+
+def tenant_token(server: Server, _size: int) -> Items:
+    """Create a namespace with the same KV mount and policy as root, and return its token."""
+    server.ask("POST", "sys/namespaces/tenant", {})
+    server.ask("POST", "tenant/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
+    server.ask("POST", "tenant/sys/policies/acl/bench", {"policy": POLICY})
+    wanted = {"policies": ["bench"], "ttl": "24h", "no_parent": True}
+    return [server.ask("POST", "tenant/auth/token/create", wanted)["auth"]["client_token"]]
+
+
+def tenant_secrets(server: Server, size: int) -> Items:
+    """Write values to the namespace, each under its number, and return them."""
+    server.send(TENANT_WRITE, size)
+    return server.items(values, size)
+
+
+@dataclass(frozen=True, slots=True)
+class InNamespace:
+    """A workload in a namespace, with a token of that namespace."""
+
+    name: str
+    summary: str
+    workload: Workload
+
+    def requests(self, server: Server, _token: str, size: int) -> list[str]:
+        """Return the requests of the workload."""
+        (token,) = server.items(tenant_token, 0)
+        return replace(self.workload, headers=IN_NAMESPACE).requests(server, token, size)
+
+
+TENANT_WRITE = InNamespace("kv-write-namespace", "kv-write in a namespace", WRITE)
+TENANT_READ = InNamespace("kv-read-namespace", "kv-read in a namespace", replace(READ, items=tenant_secrets))
+NAMESPACE_WORKLOADS = {workload.name: workload for workload in (TENANT_READ, TENANT_WRITE)}
+
 POLICY = """
 path "kv/data/*"              { capabilities = ["create", "read", "update"] }
 path "kv/metadata/*"          { capabilities = ["read", "list"] }
