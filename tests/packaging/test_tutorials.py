@@ -49,6 +49,10 @@ def test_cluster(tmp_path):
     run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
 
 
+def test_namespaces(tmp_path):
+    run_steps(read_steps(TUTORIALS / "namespaces.md"), tmp_path, build_environment())
+
+
 def test_private_ca(tmp_path):
     run_steps(read_steps(TUTORIALS / "private-ca.md"), tmp_path, build_environment("openssl", "curl", "jq"))
     assert "WARNING" not in (tmp_path / "transcript.log").read_text()
